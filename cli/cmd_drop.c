@@ -40,7 +40,7 @@ static const char usage[] =
     "  -o, --output F   table (default) or json\n"
     "\n"
     "Exit code 0 when removed, 1 if refused, 3 if no node answers, 4 if the\n"
-    "outcome is unknown: it is safe to retry.\n";
+    "outcome is unknown: a retry removes whichever database has the name then.\n";
 
 static void prepare(struct fetch *f, const char *http, json_t *d, const struct args *a)
 {

@@ -36,6 +36,7 @@
 #define DAMAGED_AT 344
 #define FILE_SUM_AT 352
 #define FILE_SEQUENCE_AT 360
+#define TERM_AT 368
 #define GROWTH 65536 /* bytes of hashes that are allocated at a time, but for the first */
 #define SEED 1
 #define SUMS_MAX 5 /* of all hashes, a millisecond apart, while a commit is changing them */
@@ -289,6 +290,35 @@ void posfile_set_origin(struct posfile *p, const struct pos_origin *in)
 
     memcpy(p->map + ORIGIN_AT, &s, sizeof s);
     __sync_synchronize();
+}
+
+static uint64_t term_check(const struct pos_origin *o, uint64_t term)
+{
+    return XXH3_64bits_withSeed(o, offsetof(struct pos_origin, inode), term);
+}
+
+struct life posfile_life(const struct posfile *p)
+{
+    struct pos_origin o = posfile_origin(p);
+    uint64_t stored[2];
+
+    memcpy(stored, p->map + TERM_AT, sizeof stored);
+    return (struct life){o.created, stored[1] == term_check(&o, stored[0]) ? stored[0] : 0};
+}
+
+struct life posfile_life_of(const char *path)
+{
+    uint8_t head[HEAD_BYTES];
+
+    peek(path, head, sizeof head, 0);
+    return posfile_life(&(struct posfile){.fd = -1, .map = head, .bytes = sizeof head});
+}
+
+void posfile_set_term(struct posfile *p, const struct pos_origin *o, uint64_t term)
+{
+    uint64_t stored[2] = {term, term_check(o, term)};
+
+    memcpy(p->map + TERM_AT, stored, sizeof stored);
 }
 
 uint64_t posfile_name_hash(const char *name)

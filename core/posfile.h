@@ -58,6 +58,9 @@
  *   file:   0   u64 sum         at 352: of the database file alone (core/replica_file_sum.c); 0: not known
  *           8   u64 sequence    of the last slot that was stored by a release that keeps the sum current
  *
+ *   term:   0   u64 term        at 368: of that CREATE. Older releases store none
+ *           8   u64 check       XXH3-64 of the origin's created and identity, seeded with the term
+ *
  * A slot is valid if and only if check is the XXH3-64 of the 64 bytes before
  * it, seeded with 1; likewise the head and the origin, of 24 bytes each, and the entry, of
  * 16. An all-zero slot is empty. The numbers are in the machine's byte order: the file never
@@ -75,6 +78,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "core/life.h"
 #include "core/position.h"
 
 struct pos_slot
@@ -127,6 +131,11 @@ void posfile_store(struct posfile *p, int slot, const struct pos_slot *in);
 struct pos_origin posfile_origin(const struct posfile *p);
 struct pos_origin posfile_origin_of(const char *path);
 void posfile_set_origin(struct posfile *p, const struct pos_origin *in);
+
+/* The origin's `created`, with the term that was noted for that origin. */
+struct life posfile_life(const struct posfile *p);
+struct life posfile_life_of(const char *path);
+void posfile_set_term(struct posfile *p, const struct pos_origin *o, uint64_t term);
 
 /* The entry. Setting it is for any thread, while the file is open. */
 struct log_place posfile_entry_of(const char *path);

@@ -254,12 +254,12 @@ void replica_hide(struct replica *r);
  * it is closed, or to be let go again. FLO_BUSY, FLO_FULL, FLO_IO. */
 int replica_let_go(struct replica *r, bool *copied);
 
-/* Which database of that name the files belong to: the index in raft's log of the
- * CREATE that made it, as noted in the directory of this identity; 0: not known. */
-uint64_t replica_created(const char *dir, const char *name, uint64_t identity);
+/* Which database of that name the files belong to, as noted in the directory of this identity;
+ * index 0: not known. */
+struct life replica_life(const char *dir, const char *name, uint64_t identity);
 
-/* Owner: note it, durably; 0: only that they are here. */
-int replica_set_created(struct replica *r, uint64_t created, uint64_t identity);
+/* Owner: note it, durably; index 0: only that they are here. */
+int replica_set_life(struct replica *r, struct life life, uint64_t identity);
 
 /* An entry of raft's log that the database has: its last one, or one shortly before. Noting
  * it is for any thread, while the files are open. All 0: none was noted in the directory of

@@ -67,11 +67,12 @@ static struct pos_origin origin_of(const char *dir, const char *name)
     return posfile_origin_of(path);
 }
 
-uint64_t replica_created(const char *dir, const char *name, uint64_t identity)
+struct life replica_life(const char *dir, const char *name, uint64_t identity)
 {
-    struct pos_origin o = origin_of(dir, name);
+    char path[PATH_BYTES + 8];
 
-    return o.identity == identity ? o.created : 0;
+    db_path(path, dir, name, "-pos");
+    return posfile_origin_of(path).identity == identity ? posfile_life_of(path) : (struct life){0};
 }
 
 struct log_place replica_entry(const char *dir, const char *name, uint64_t identity)
@@ -88,16 +89,19 @@ void replica_note_entry(const struct replica *r, struct log_place entry)
     posfile_set_entry(&r->impl->pos, entry);
 }
 
-int replica_set_created(struct replica *r, uint64_t created, uint64_t identity)
+int replica_set_life(struct replica *r, struct life life, uint64_t identity)
 {
     struct posfile *p = &r->impl->pos;
     struct pos_origin is = posfile_origin(p);
-    struct pos_origin o = {.created = created, .identity = identity};
+    struct pos_origin o = {.created = life.index, .identity = identity};
     int rc;
 
     o.inode = r->impl->inodes[REPLICA_DB];
-    if (created == 0 && is.identity == identity) {
+    if (life.index == 0 && is.identity == identity) {
         o.created = is.created; /* the caller does not know better */
+    }
+    if (life.term != 0) {
+        posfile_set_term(p, &o, life.term);
     }
     posfile_set_name(p, r->name);
     posfile_note_birth(p);

@@ -187,6 +187,7 @@ static int open_again(struct replica *r)
     struct position p = r->position;
     char path[PATH_BYTES], name[DB_NAME_MAX + 1];
     int rc = r->state == REPLICA_GOOD ? replica_write_position(r) : FLO_OK;
+    struct life life = posfile_life(&r->impl->pos);
 
     replica_dir(r->impl, path);
     snprintf(name, sizeof name, "%s", r->name);
@@ -196,7 +197,7 @@ static int open_again(struct replica *r)
         rc = FLO_MISMATCH;
     }
     if (rc == FLO_OK) {
-        rc = replica_set_created(r, o.created, o.identity);
+        rc = replica_set_life(r, life, o.identity);
     }
     if (rc != FLO_OK) {
         replica_close(r);

@@ -166,6 +166,7 @@ int wire_decode(const uint8_t *data, size_t n, struct wire_msg *m,
     }
     m->type = load_u16(data + 4);
     m->request = load_u64(data + 8);
+    m->of = (struct life){0};
     rc = decode_body(cursor_of(data + WIRE_HEADER, body), m);
     if (rc == FLO_OK) {
         *consumed = WIRE_HEADER + body;

@@ -30,6 +30,7 @@
 
 #include "core/buf.h"
 #include "core/db_name.h"
+#include "core/life.h"
 
 /* The newest version spoken here. Each link uses the newest one that both ends speak (core/handshake.h).
  * A message that changes gets a new number in the version that changes it; the old one stays until no
@@ -264,6 +265,15 @@ enum wire_checkpoint {
     F(u64, leader_term) \
     F(u64, free_bytes) F(u64, sent_us) F(u64, echo_us) F(u32, format) \
     F(u8, lame_duck) F(u8, no_room) F(u32, n_databases) F(blob, databases)
+
+/* As PROGRESS. lives: the u64 index and u64 term of each of those databases. Since version 16. */
+#define WIRE_PROGRESS_LIVES(F) WIRE_PROGRESS(F) F(blob, lives)
+
+/* The next message on this link means the database of this life, and no other of its name. It precedes locks,
+ * proposals, ENTRY and RESYNC_BEGIN; before the answer to a PEER_LOCK it is the life that the leader has.
+ * No answer. Since version 16. */
+#define WIRE_ABOUT(F) F(u64, index) F(u64, term)
+#define WIRE_LIVES_VERSION 16
 
 /* As LOCK, forwarded to the leader; txid is the asking replica's position.
  * held: the number of a grant that the asking side has from a leader or a node
@@ -557,7 +567,9 @@ enum wire_relay_step {
     M(READ_IN_TERM, read_in_term, 76)         \
     M(ENDINGS, endings, 77)                   \
     M(PROPOSE_PART, propose_part, 78)         \
-    M(ALL_JOIN, all_join, 79)
+    M(ALL_JOIN, all_join, 79)                 \
+    M(ABOUT, about, 80)                       \
+    M(PROGRESS_LIVES, progress_lives, 81)
 
 enum wire_type {
 #define M(NAME, member, number) MSG_##NAME = number,
@@ -587,6 +599,7 @@ struct wire_msg
 {
     enum wire_type type;
     uint64_t request;
+    struct life of; /* not encoded: between members it travels as ABOUT. Index 0: none */
     union {
 #define WIRE_FIELD_u8(name) uint8_t name;
 #define WIRE_FIELD_u32(name) uint32_t name;

@@ -44,8 +44,9 @@ static int make_manifest(const struct survivor *s, struct buf *out)
         if (row == NULL) {
             return FLO_NOMEM;
         }
-        row->created = c->created;
-        row->created_exact = c->created != 0;
+        row->created = c->life.index;
+        row->created_term = c->life.term;
+        row->created_exact = c->life.index != 0;
         row->fsm = c->end;
         row->n_pages = c->n_pages;
         row->page_size = c->page_size;

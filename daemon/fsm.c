@@ -49,12 +49,12 @@ static uint64_t this_index(struct node *n)
 
 static void create(struct node *n, const char *name)
 {
+    struct life life = {this_index(n), lineage_term(&n->guard->lineage, &n->raft, this_index(n))};
     struct db *db;
 
-    if (db_create_at(n, name, this_index(n), true, &db) != FLO_OK) {
+    if (db_create_at(n, name, life, &db) != FLO_OK) {
         die("create", FLO_NOMEM);
     }
-    db->row->created_term = lineage_term(&n->guard->lineage, &n->raft, this_index(n));
 }
 
 /* The database that it was a transaction of, if any. */
@@ -179,12 +179,13 @@ static int put_aside(struct buf *out, uint64_t value)
     return rc != FLO_OK ? rc : buf_put_u64(out, value);
 }
 
-/* Before them: when the database was made; the lineage, unless that is NULL; and its shadows, if any. */
+/* Before them: its life; the lineage, unless that is NULL; and its shadows, if any. */
 static int put_outcomes(const struct db_row *row, uint32_t most, const struct lineage *l,
                         struct buf *out)
 {
     const struct outcomes *all = row->db != NULL ? &row->db->outcomes : &row->outcomes;
     uint32_t n = 0, n_terms = l != NULL ? l->n : 0;
+    bool has_term = row->created_exact && row->created_term != 0;
     bool first = row->created_exact || n_terms > 0 || row->shadows != 0;
     int rc;
 
@@ -192,9 +193,13 @@ static int put_outcomes(const struct db_row *row, uint32_t most, const struct li
     while (n < most && outcomes_find(all, row->fsm.txid - n) != NULL) {
         n++;
     }
-    rc = buf_put_u32(out, n + (first ? 1 : 0) + 2 * n_terms + (row->shadows != 0));
+    rc = buf_put_u32(out, n + (first ? 1 : 0) + 2 * (has_term + n_terms) + (row->shadows != 0));
     if (first) {
         rc = rc != FLO_OK ? rc : put_aside(out, row->created_exact ? row->created : 0);
+    }
+    if (has_term) {
+        rc = rc != FLO_OK ? rc : put_aside(out, 0);
+        rc = rc != FLO_OK ? rc : put_aside(out, row->created_term);
     }
     for (uint32_t i = 0; i < n_terms; i++) {
         rc = rc != FLO_OK ? rc : put_aside(out, l->of[i].last);
@@ -375,13 +380,15 @@ static bool get_outcomes(struct cursor *c, struct outcomes *out)
 
 /* What put_outcomes wrote before the outcomes; 0: a release that did not know of it.
  * The cursor stays where it is. */
-static uint64_t peek_created(struct cursor c)
+static struct life peek_life(struct cursor c)
 {
+    uint64_t word[3] = {0};
     uint32_t n = cursor_u32(&c);
-    uint64_t txid = cursor_u64(&c);
-    uint64_t created = cursor_u64(&c);
 
-    return !c.bad && n > 0 && txid == 0 ? created : 0;
+    for (uint32_t i = 0; i < n && i < 3 && cursor_u64(&c) == 0 && !c.bad; i++) {
+        word[i] = cursor_u64(&c);
+    }
+    return (struct life){word[0], word[1] == 0 && word[2] != LIFE_AT_LATEST ? word[2] : 0};
 }
 
 /* The rest of what put_outcomes wrote before them, if any. */
@@ -417,7 +424,7 @@ bool manifest_next(struct cursor *body, struct manifest_db *out)
     out->position.checksum = cursor_u64(body);
     out->n_pages = cursor_u32(body);
     out->page_size = cursor_u32(body);
-    out->created = peek_created(*body);
+    out->life = peek_life(*body);
     out->shadows = peek_shadows(*body);
     out->outcomes = *body;
     cursor_bytes(body, 16 * (size_t)cursor_u32(body));
@@ -425,32 +432,32 @@ bool manifest_next(struct cursor *body, struct manifest_db *out)
 }
 
 /* Was the database that this node has dropped, and is this the next one of its name? */
-static bool is_another(struct db_row *row, uint64_t created, struct position p)
+static bool is_another(struct db_row *row, struct life life, struct position p)
 {
     db_update_row(row);
-    if (created != 0 && row->created != 0) {
-        return created > row->created || (row->created_exact && created != row->created);
+    if (life.index != 0 && row->created != 0) {
+        return !life_matches(life, row_life(row));
     }
     return p.txid < row->fsm.txid;
 }
 
 /* A few databases are opened at once. Many are left to the sweep (db_sleep.h). */
-static struct db_row *row_for(struct node *n, const char *name, uint64_t created, uint64_t index,
+static struct db_row *row_for(struct node *n, const char *name, struct life life, uint64_t index,
                               struct position p, bool opens)
 {
     struct db_row *row = catalog_find(n->catalog, name);
-    uint64_t since = created != 0 ? created : index;
+    struct life since = life.index != 0 ? life : (struct life){index, LIFE_AT_LATEST};
     struct db *db;
 
-    if (row != NULL && is_another(row, created, p)) {
+    if (row != NULL && is_another(row, life, p)) {
         db_drop_row(n, row);
         row = NULL;
     }
     if (row == NULL && opens) {
-        return db_create_at(n, name, since, created != 0, &db) == FLO_OK ? db->row : NULL;
+        return db_create_at(n, name, since, &db) == FLO_OK ? db->row : NULL;
     }
     if (row == NULL) {
-        row = db_add_row(n, name, since, created != 0);
+        row = db_add_row(n, name, since);
         if (row != NULL) {
             catalog_set_files(n->catalog, row, ROW_UNCHECKED);
         }
@@ -492,13 +499,16 @@ static bool restore_database(struct node *n, struct cursor *c, uint64_t index, b
         return false;
     }
     peek_lineage(is.outcomes, &n->guard->lineage);
-    row = row_for(n, is.name, is.created, index, is.position, opens);
+    if (is.life.term == 0) { /* the previous release wrote it */
+        is.life.term = lineage_listed_term(&n->guard->lineage, is.life.index);
+    }
+    row = row_for(n, is.name, is.life, index, is.position, opens);
     if (row == NULL || !get_outcomes(&is.outcomes, row->db != NULL ? &row->db->outcomes : &row->outcomes)) {
         return false;
     }
     restore_row(n, row, &is, index);
     if (row->created_term == 0 && row->created_exact) {
-        row->created_term = lineage_listed_term(&n->guard->lineage, row->created);
+        row->created_term = is.life.index == row->created ? is.life.term : 0;
     }
     row->shadows |= is.shadows;
     row->in_manifest = true;

@@ -10,7 +10,8 @@
  *   database: u16 length, name; u64 txid; u64 checksum; u32 pages;
  *             u32 page size; u32 n outcomes; n × (u64 txid, u64 commit_id);
  *             at most 64 outcomes, the newest; before them may stand some of
- *             txid 0: the index of the database's CREATE, or 0; and, in the first
+ *             txid 0: the index of the database's CREATE, or 0; 0 and its term, if that is known (to
+ *             the previous release, an empty part of the lineage); and, in the first
  *             database, struct lineage: index, term, index, term, …; and last, the
  *             row's shadows (daemon/db/catalog.h) unless they are 0
  *   behind the databases: u32 n members; u32 0;
@@ -74,7 +75,7 @@ struct manifest_db
     wire_str name;
     struct position position;
     uint32_t n_pages, page_size;
-    uint64_t created;       /* the index of its CREATE; 0: not known */
+    struct life life;       /* index 0: not known */
     uint64_t shadows;
     struct cursor outcomes; /* at their count */
 };

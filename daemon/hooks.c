@@ -138,7 +138,7 @@ static void learn(struct node *n, const struct wire_msg *m)
         return; /* raft brings it as well */
     }
     db = db_find(n, rec.db);
-    if (db != NULL && n->replayed) {
+    if (db != NULL && n->replayed && life_allows(m->of, db_life(db))) {
         db_learn(db, &rec, m->entry.record.data, m->entry.record.len);
     }
 }
@@ -362,17 +362,20 @@ static void peer_up(struct node *n, uint32_t id)
 
 #define REPORTED_MAX 2048 /* databases; a message has room for them */
 
-static int put_database(struct buf *b, const char *name, struct position p, enum db_health health)
+static int put_database(struct buf *b, struct buf *lives, const char *name, struct life life, struct position p,
+                        enum db_health health)
 {
     int rc = wire_put_str(b, name);
 
+    rc = rc != FLO_OK ? rc : buf_put_u64(lives, life.index);
+    rc = rc != FLO_OK ? rc : buf_put_u64(lives, life.term);
     rc = rc != FLO_OK ? rc : buf_put_u64(b, p.txid);
     rc = rc != FLO_OK ? rc : buf_put_u64(b, p.checksum);
     return rc != FLO_OK ? rc : buf_put_u8(b, (uint8_t)health);
 }
 
 /* With few databases, all are listed. With many, only the open ones. */
-static int put_databases(struct node *n, struct buf *b, uint32_t *count)
+static int put_databases(struct node *n, struct buf *b, struct buf *lives, uint32_t *count)
 {
     const struct catalog *c = n->catalog;
     bool all = c->rows.n <= CATALOG_LISTED;
@@ -388,7 +391,7 @@ static int put_databases(struct node *n, struct buf *b, uint32_t *count)
         if (*count == REPORTED_MAX) {
             n_unsure += db_health(db) != DB_HEALTHY;
         } else {
-            rc = put_database(b, db->name, db->applied, db_health(db));
+            rc = put_database(b, lives, db->name, db_life(db), db->applied, db_health(db));
             ++*count;
         }
     }
@@ -396,7 +399,8 @@ static int put_databases(struct node *n, struct buf *b, uint32_t *count)
         const struct db_row *row = catalog_at(c, i);
 
         if (row->db == NULL) {
-            rc = put_database(b, row->name, row->fsm, row->files == ROW_GOOD ? DB_HEALTHY : DB_UNKNOWN);
+            rc = put_database(b, lives, row->name, row_life(row), row->fsm,
+                              row->files == ROW_GOOD ? DB_HEALTHY : DB_UNKNOWN);
             ++*count;
         }
     }
@@ -404,9 +408,9 @@ static int put_databases(struct node *n, struct buf *b, uint32_t *count)
     return rc != FLO_OK || all ? rc : buf_put_u32(b, (uint32_t)c->n_files[ROW_BEHIND]);
 }
 
-static int report(struct node *n, struct wire_msg *m, struct buf *databases)
+static int report(struct node *n, struct wire_msg *m, struct buf *databases, struct buf *lives)
 {
-    int rc = put_databases(n, databases, &m->progress.n_databases);
+    int rc = put_databases(n, databases, lives, &m->progress.n_databases);
 
     m->progress.term = raft_current_term(&n->raft);
     m->progress.index = raft_last_applied(&n->raft);
@@ -419,6 +423,7 @@ static int report(struct node *n, struct wire_msg *m, struct buf *databases)
     m->progress.no_room = !upkeep_takes_entries(n->upkeep);
     m->progress.databases = (struct wire_blob){
         .data = databases->data, .len = (uint32_t)databases->len};
+    m->progress_lives.lives = (struct wire_blob){lives->data, (uint32_t)lives->len};
     return rc;
 }
 

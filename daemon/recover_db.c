@@ -100,8 +100,8 @@ static enum salvage_kind advance(const struct chain *c, const char *dir, struct 
 void salvage_plan(struct salvage *s, const struct node *n, const struct chain *chain)
 {
     const char *dir = n->settings.dir;
-    uint64_t created = replica_created(dir, chain->name, n->identity);
-    bool is_dropped = created != 0 && created < chain->created;
+    struct life there = replica_life(dir, chain->name, n->identity);
+    bool is_dropped = there.index != 0 && (there.index < chain->life.index || life_is_rival(there, chain->life));
     struct replica r = {.state = REPLICA_PRISTINE};
     char path[DB_PATH_BYTES];
 
@@ -218,7 +218,7 @@ static int build(const struct salvage *s, const struct node *n, struct replica *
     }
     rc = replica_write_again(r);
     if (rc == FLO_OK) {
-        rc = replica_set_created(r, s->chain->created, n->identity);
+        rc = replica_set_life(r, s->chain->life, n->identity);
     }
     if (rc == FLO_OK && s->is_disowned) { /* first, or a kill would leave commits that look like the cluster's */
         replica_note_entry(r, s->chain->last_entry);

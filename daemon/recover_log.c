@@ -15,7 +15,7 @@ static int add(struct name_list *chains, const char *name, const struct manifest
     if (c == NULL) {
         return FLO_NOMEM;
     }
-    *c = (struct chain){.name = c->name_bytes, .created = db->created, .end = db->position,
+    *c = (struct chain){.name = c->name_bytes, .life = db->life, .end = db->position,
                         .n_pages = db->n_pages, .page_size = db->page_size};
     memcpy(c->name_bytes, name, name_size);
     buf_init(&c->records, SIZE_MAX / 2);
@@ -58,7 +58,7 @@ static int read_record(struct name_list *chains, struct wire_blob bytes, struct 
     c = name_list_find(chains, rec.db);
     if (c == NULL) {
         if (rec.kind == RECORD_CREATE && !is_covered) {
-            return add(chains, rec.db, &(struct manifest_db){.created = place.index});
+            return add(chains, rec.db, &(struct manifest_db){.life = {place.index, place.term}});
         }
     } else if (rec.kind == RECORD_DROP) {
         buf_close(&c->records);

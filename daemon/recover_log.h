@@ -11,7 +11,7 @@
 struct chain
 {
     const char *name;
-    uint64_t created;    /* the index of its CREATE; 0: not known */
+    struct life life;    /* index 0: not known */
     struct position end; /* after the last whole transaction */
     uint32_t n_pages, page_size; /* there */
     struct log_place last_entry; /* of that transaction; all 0 if the log no longer has it */

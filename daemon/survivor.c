@@ -116,12 +116,21 @@ int survivor_open_directory(struct survivor *s, const char *dir)
     return survivor_open(s, &set);
 }
 
-static bool is_of_earlier_life(const struct survivor *s, const char *name)
+/* Removes the files if they are of an earlier life. Those of another history may be the last copy. */
+static int clear_if_outlived(const struct survivor *s, const char *name, struct replica *r)
 {
+    const char *dir = s->node->settings.dir;
     const struct chain *c = name_list_find(&s->chains, name);
-    uint64_t created = replica_created(s->node->settings.dir, name, s->node->identity);
+    struct life there = replica_life(dir, name, s->node->identity);
+    bool is_earlier = there.index != 0 && (c != NULL ? there.index < c->life.index : there.index <= s->end.index);
+    bool is_rival = c != NULL && life_is_rival(there, c->life);
+    char kept[sizeof r->kept];
+    int rc = is_rival ? replica_keep_files(dir, name, kept, sizeof kept) : FLO_OK;
 
-    return created != 0 && (c != NULL ? created < c->created : created <= s->end.index);
+    if (rc != FLO_OK && rc != FLO_NOTFOUND) {
+        return rc;
+    }
+    return is_earlier || is_rival ? replica_clear(r, dir, name, s->node->identity, kept, sizeof kept) : FLO_OK;
 }
 
 /* Without this node's identity, the files of dropped databases would pass for the user's. */
@@ -140,11 +149,11 @@ static int set_leftovers_aside(const struct survivor *s)
     for (size_t i = 0; i < look.seen.n && rc == 0; i++) {
         const struct sighting *seen = look.seen.items[i];
         struct replica r = {0};
-        char kept[sizeof r.kept];
+        int cleared = seen->kind == SEEN_NAME ? clear_if_outlived(s, seen->name, &r) : FLO_OK;
 
-        if (seen->kind == SEEN_NAME && is_of_earlier_life(s, seen->name) &&
-            replica_clear(&r, dir, seen->name, s->node->identity, kept, sizeof kept) != FLO_OK) {
-            rc = settings_fail("the files of the dropped database %s: %s", db_label(seen->name), r.errmsg);
+        if (cleared != FLO_OK) {
+            rc = settings_fail("the files of the dropped database %s: %s", db_label(seen->name),
+                               r.errmsg[0] != '\0' ? r.errmsg : flo_strerror(cleared));
         }
     }
     name_list_free(&look.seen);

@@ -125,7 +125,7 @@ void failover_free(struct replicated *r)
 /* Files from the first release do not know their CREATE, but a later entry does as well. */
 static void note_life(const struct replicated *r, struct leader_link *g)
 {
-    uint64_t life = replica_created(r->dir, r->db, g->self.identity);
+    uint64_t life = replica_life(r->dir, r->db, g->self.identity).index;
 
     if (life == 0) {
         life = replica_entry(r->dir, r->db, g->self.identity).index;

@@ -85,7 +85,7 @@ struct node_hooks
                          const struct wire_msg *m);
     /* What this node reports; whether it takes more of raft's log; an answer to a
      * client that stands in for a member; a member was removed. */
-    int (*report)(struct node *n, struct wire_msg *m, struct buf *databases);
+    int (*report)(struct node *n, struct wire_msg *m, struct buf *databases, struct buf *lives);
     bool (*takes_entries)(const struct node *n);
     int (*answer_guest)(struct node *n, uint32_t to, const struct wire_msg *m);
     void (*member_left)(struct node *n, uint32_t id);

@@ -222,7 +222,10 @@ int db_status_of_peer(const struct node *n, const struct peer *p, const struct n
         return FLO_NOMEM;
     }
     for (unsigned i = 0; i < p->n_dbs && m->n_databases < most; i++) {
-        if (!p->leaves_out || p->dbs[i].health > DB_LAGGING) {
+        const struct db_row *row = catalog_find(n->catalog, p->dbs[i].name);
+
+        if ((!p->leaves_out || p->dbs[i].health > DB_LAGGING) &&
+            (row == NULL || life_allows(p->dbs[i].life, row_life(row)))) {
             add(n, p->dbs[i].name, &p->dbs[i], m);
         }
     }
@@ -231,7 +234,7 @@ int db_status_of_peer(const struct node *n, const struct peer *p, const struct n
         struct peer_db d;
 
         db_update_row(row);
-        if (db_on_peer(p, row->name, row->fsm, row->fsm_since, true, &d) && d.health <= DB_LAGGING) {
+        if (row_on_peer(p, row, true, &d) && d.health <= DB_LAGGING) {
             add(n, row->name, &d, m);
         }
     }

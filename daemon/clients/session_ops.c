@@ -439,6 +439,7 @@ static void make_done(struct job *job)
         s->record = j->builder.records[0];
         j->builder.records[0] = (struct buf){0};
         *p = (struct proposal){.node = s->owner->node,
+                               .life = db_life(j->db),
                                .records = &s->record,
                                .n_records = 1,
                                .grant = kept,

@@ -12,6 +12,7 @@
 #include <stdint.h>
 
 #include "core/commit_id.h"
+#include "core/life.h"
 #include "core/name_list.h"
 #include "core/replica.h"
 #include "daemon/db/outcomes.h"
@@ -110,6 +111,11 @@ struct catalog
 static inline struct db_row *catalog_at(const struct catalog *c, size_t i)
 {
     return c->rows.items[i];
+}
+
+static inline struct life row_life(const struct db_row *row)
+{
+    return (struct life){row->created, row->created_exact ? row->created_term : LIFE_AT_LATEST};
 }
 
 struct db_row *catalog_find(const struct catalog *c, const char *name);

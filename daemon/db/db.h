@@ -94,6 +94,7 @@ struct db
     struct db *next; /* node's list */
     struct db_row *row; /* NULL: it was dropped, or has gone to sleep */
     uint64_t created; /* raft's index of its CREATE, or of a manifest that did not say */
+    uint64_t created_term;
     bool created_exact;
 
     /* raft's view: the chain up to last_applied */
@@ -260,17 +261,20 @@ static inline bool db_needs_no_log(const struct db *db)
     return db->fsm_index == 0 && (db->has_slept || db->is_routine);
 }
 
-/* What a member has of the database. One that has many leaves the closed ones out of its reports:
- * they are where the log is. If it is not sure of all of these, that counts only for the hopeful.
- * False: not known. */
-static inline bool db_on_peer(const struct peer *p, const char *name, struct position fsm,
-                              uint64_t fsm_since, bool is_hopeful, struct peer_db *out)
+static inline struct life db_life(const struct db *db)
 {
-    const struct peer_db *listed = peer_report(p, name);
+    return (struct life){db->created, db->created_exact ? db->created_term : LIFE_AT_LATEST};
+}
 
-    *out = listed != NULL ? *listed : (struct peer_db){.position = fsm, .health = DB_HEALTHY};
-    return listed != NULL ||
-           (p->leaves_out && p->index >= fsm_since && (is_hopeful || p->n_unsure == 0));
+/* What a member has of the database: see peer_has. */
+static inline bool db_on_peer(const struct peer *p, const struct db *db, bool is_hopeful, struct peer_db *out)
+{
+    return peer_has(p, db->name, db_life(db), db->fsm, db->fsm_since, is_hopeful, out);
+}
+
+static inline bool row_on_peer(const struct peer *p, const struct db_row *row, bool is_hopeful, struct peer_db *out)
+{
+    return peer_has(p, row->name, row_life(row), row->fsm, row->fsm_since, is_hopeful, out);
 }
 
 /* Copy what the row says from its database, if that is awake. */
@@ -287,16 +291,14 @@ int db_may_create(const struct node *n, const char *name, const char **why);
 /* What the leader means by refusing a CREATE with this; or "". */
 const char *db_why_not_created(int rc);
 
-/* Make it known, and leave it asleep. created: see db_create_at. NULL: out of memory. */
-struct db_row *db_add_row(struct node *n, const char *name, uint64_t created, bool exact);
+/* Make it known, and leave it asleep. NULL: out of memory. */
+struct db_row *db_add_row(struct node *n, const char *name, struct life life);
 
 /* Make it known and open its files. FLO_EXISTS, FLO_NOMEM. */
 int db_create(struct node *n, const char *name, struct db **out);
 
-/* The same, when it is known since when there is this database: raft's index of its
- * CREATE (exact), or a later one. */
-int db_create_at(struct node *n, const char *name, uint64_t created, bool exact,
-                 struct db **out);
+/* The same, with its life. */
+int db_create_at(struct node *n, const char *name, struct life life, struct db **out);
 
 /* End it, deleting its files. Asynchronous; the object goes away by itself. Another
  * database may have its name at once, and is opened when these files are gone. */

@@ -17,7 +17,7 @@ static bool leader_has_it(const struct db *db, uint64_t after)
     const struct peer_db *d = NULL;
 
     if (n->view.ready && p != NULL && p->link != NULL && p->reported_at > after) {
-        d = peer_report(p, db->name);
+        d = peer_report(p, db->name, db_life(db));
     }
     return d != NULL && d->health == DB_HEALTHY && d->position.txid >= db->applied.txid;
 }

@@ -46,7 +46,7 @@ static struct db_copy look_at(const struct db *db, uint32_t id)
     }
     if (peer != NULL && peer->link != NULL && n->view.ready &&
         peer->leader_term == n->view.term &&
-        db_on_peer(peer, db->name, db->fsm, db->fsm_since, false, &d)) {
+        db_on_peer(peer, db, false, &d)) {
         c.kind = kind_of(db, d.health, d.position);
         c.txid = d.position.txid;
         c.checksum = d.position.checksum;

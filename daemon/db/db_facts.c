@@ -72,7 +72,7 @@ static bool has_good_peer(const struct db *db)
         return false;
     }
     for (const struct peer *p = peers->list; p < peers->list + peers->n; p++) {
-        if (p->link != NULL && db_on_peer(p, db->name, db->fsm, db->fsm_since, true, &d) && d.health <= DB_LAGGING &&
+        if (p->link != NULL && db_on_peer(p, db, true, &d) && d.health <= DB_LAGGING &&
             strcmp(p->troubles.stuck, catalog_label(db->node->catalog, db->name)) != 0) {
             return true;
         }

@@ -100,7 +100,7 @@ static bool is_lost(const struct db *db, uint64_t since)
         const struct peer *p = &n->peers->list[i];
         struct peer_db d;
 
-        if (p->link == NULL || !db_on_peer(p, db->name, db->fsm, db->fsm_since, true, &d)) {
+        if (p->link == NULL || !db_on_peer(p, db, true, &d)) {
             continue;
         }
         if (d.health == DB_DESYNCED || p->id == db->scrub.found.bad_source) {
@@ -168,7 +168,7 @@ static bool leader_offers(struct node *n, struct db_row *row)
 
     db_update_row(row);
     return n->view.ready && leader != NULL && !voters_await_pages(n) &&
-           db_on_peer(leader, row->name, row->fsm, row->fsm_since, true, &d) && d.health <= DB_LAGGING;
+           row_on_peer(leader, row, true, &d) && d.health <= DB_LAGGING;
 }
 
 /* A replica that is closed or unchecked is offered to nobody. */
@@ -194,7 +194,7 @@ static bool is_only_source(const struct db *db)
     struct peer_db d;
 
     for (const struct peer *p = peers->list; p < peers->list + peers->n; p++) {
-        if (p->link != NULL && db_on_peer(p, db->name, db->fsm, db->fsm_since, true, &d) && d.health == DB_DESYNCED) {
+        if (p->link != NULL && db_on_peer(p, db, true, &d) && d.health == DB_DESYNCED) {
             return !resync_has_source(db);
         }
     }

@@ -7,6 +7,7 @@
  *
  *   of this database, or not known   opened
  *   of an earlier one                removed, and made anew
+ *   of another history's             kept, and made anew: the same index, but another term
  *   of a later one                   left alone: the log will come to its CREATE
  *
  * A restart repeats the CREATE and DROP of databases that are long gone, and by then the name may be a
@@ -74,27 +75,26 @@ int db_open_files(struct db *db, const struct db_job *j)
 {
     const struct node *n = db->node;
     const char *dir = n->settings.dir;
-    uint64_t there = replica_created(dir, db->name, n->identity);
+    struct life there = replica_life(dir, db->name, n->identity);
+    bool is_rival = life_is_rival(there, db_life(db)), strayed = j->strayed || is_rival;
     char kept[sizeof j->kept] = "";
     int rc;
 
-    if (there > db->created && db->created != 0 && !j->replayed) {
+    if (there.index > db->created && db->created != 0 && !j->replayed) {
         return FLO_EXISTS;
     }
     rc = replica_open_guarded(&db->replica, dir, db->name, OPEN_WAIT_MS, &db->guard);
-    if (rc == FLO_OK && there != 0 && there < db->created && db->created_exact) {
-        db->replica.has_lost_commits = j->strayed;
-        db->replica.foreign |= j->strayed || replica_is_copy(dir, db->name);
+    if (rc == FLO_OK && there.index != 0 && (there.index < db->created || is_rival) && db->created_exact) {
+        db->replica.has_lost_commits = strayed;
+        db->replica.foreign |= strayed || replica_is_copy(dir, db->name);
         rc = replica_discard(&db->replica, kept, sizeof kept);
-        log_kept(db, kept, db->replica.was_damaged, j->strayed);
+        log_kept(db, kept, db->replica.was_damaged, strayed);
         replica_close(&db->replica);
         rc = rc != FLO_OK ? rc : replica_open(&db->replica, dir, db->name,
                                               OPEN_WAIT_MS);
     }
     if (rc == FLO_OK) {
-        rc = replica_set_created(&db->replica,
-                                 db->created_exact ? db->created : 0,
-                                 n->identity);
+        rc = replica_set_life(&db->replica, db->created_exact ? db_life(db) : (struct life){0}, n->identity);
     }
     if (rc != FLO_OK) {
         replica_close(&db->replica);
@@ -147,7 +147,7 @@ static int remove_closed(struct db_job *j)
         return replica_clear(r, dir, db->name, node->identity, j->kept, sizeof j->kept);
     }
     if (db->created != 0 &&
-        replica_created(dir, db->name, node->identity) > db->created) {
+        replica_life(dir, db->name, node->identity).index > db->created) {
         return FLO_OK; /* of a later one */
     }
     rc = replica_open(r, dir, db->name, OPEN_WAIT_MS);

@@ -15,6 +15,7 @@ static void attach(struct db *db, struct db_row *row)
 
     catalog_uncount(c, row);
     db->created = row->created;
+    db->created_term = row->created_term;
     db->created_exact = row->created_exact;
     db->applied = db->fsm = row->fsm;
     db->pending_txid = row->fsm.txid;
@@ -114,26 +115,27 @@ void db_drop_row(struct node *n, struct db_row *row)
 
 /* ---- New ones ------------------------------------------------------------------------------ */
 
-struct db_row *db_add_row(struct node *n, const char *name, uint64_t created, bool exact)
+struct db_row *db_add_row(struct node *n, const char *name, struct life life)
 {
     struct db_row *row = catalog_add(n->catalog, name, n->replayed ? ROW_GOOD : ROW_UNCHECKED);
 
     if (row != NULL) {
-        row->created = row->fsm_since = created;
-        row->created_exact = exact;
+        row->created = row->fsm_since = life.index;
+        row->created_exact = life.term != LIFE_AT_LATEST;
+        row->created_term = row->created_exact ? life.term : 0;
         scrub_db_init(&row->scrub, n, name);
     }
     return row;
 }
 
-int db_create_at(struct node *n, const char *name, uint64_t created, bool exact, struct db **out)
+int db_create_at(struct node *n, const char *name, struct life life, struct db **out)
 {
     struct db_row *row;
 
     if (catalog_find(n->catalog, name) != NULL) {
         return FLO_EXISTS;
     }
-    row = db_add_row(n, name, created, exact);
+    row = db_add_row(n, name, life);
     if (row == NULL) {
         return FLO_NOMEM;
     }
@@ -147,7 +149,7 @@ int db_create_at(struct node *n, const char *name, uint64_t created, bool exact,
 
 int db_create(struct node *n, const char *name, struct db **out)
 {
-    return db_create_at(n, name, 0, false, out);
+    return db_create_at(n, name, (struct life){0, LIFE_AT_LATEST}, out);
 }
 
 int db_cluster_takes(const struct node *n, const char *name, unsigned more, const char **why)

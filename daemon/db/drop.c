@@ -42,7 +42,8 @@ struct drop
     struct proposal proposal;
     bool over; /* freed by the next tick: the end of one may bring that of another */
     bool tried; /* a leader may have it, whatever was heard */
-    uint64_t life; /* of the database, when it was first tried; 0: this node did not know it yet */
+    struct life life; /* of the one database that it may remove; index 0: not known */
+    bool was_locked;  /* so that database had the name after the order was given */
     uint64_t locked_at; /* uv_now() */
     uint64_t index;
     void *data;
@@ -99,8 +100,8 @@ static void give_up(struct drop *d, int rc, const char *text)
     if (d->state >= DROP_INDEX) {
         end(d, FLO_OK, "it was removed; each node deletes its files as it catches up");
     } else if (d->tried) {
-        end(d, FLO_UNKNOWN, "it may or may not have been removed: check that a majority of nodes is up. It "
-                            "is safe to retry");
+        end(d, FLO_UNKNOWN, "it may or may not have been removed: check that a majority of nodes is up. A "
+                            "retry removes whichever database has the name then");
     } else {
         end(d, rc, text);
     }
@@ -112,7 +113,7 @@ static void give_up(struct drop *d, int rc, const char *text)
 static bool is_gone_from(const struct drop *d, const struct peer *p, bool again)
 {
     return p->link != NULL && p->index >= d->index &&
-           (again || peer_report(p, d->name) == NULL);
+           (again || peer_report_by_name(p, d->name) == NULL);
 }
 
 static bool is_gone_here(struct drop *d)
@@ -188,6 +189,18 @@ static void committed(struct drop *d)
     node_tick_soon(d->node);
 }
 
+/* Its database is gone. Without the lock, it may have had that life from a deposed leader, and the user may
+ * have meant the successor. */
+static void outlived(struct drop *d, struct life successor)
+{
+    if (successor.index == 0 || d->was_locked) {
+        committed(d);
+    } else {
+        end(d, FLO_UNKNOWN, "a database of that name was removed, but a new one has the name now, and was not: "
+                            "look at it before you drop again");
+    }
+}
+
 static void proposed(struct proposal *p, int rc, uint64_t txid)
 {
     struct drop *d = p->data;
@@ -207,11 +220,11 @@ static void proposed(struct proposal *p, int rc, uint64_t txid)
     }
 }
 
-static uint64_t life_of(const struct drop *d)
+static struct life life_of(const struct drop *d)
 {
     const struct db *db = db_find(d->node, d->name);
 
-    return db != NULL ? db->created : 0;
+    return db != NULL ? db_life(db) : (struct life){0};
 }
 
 static void propose(struct drop *d)
@@ -224,9 +237,10 @@ static void propose(struct drop *d)
         return;
     }
     d->state = DROP_PROPOSED;
-    d->life = d->tried ? d->life : life_of(d);
     d->tried = true;
     *p = (struct proposal){.node = d->node,
+                           .life = d->life,
+                           .repeats_by_life = d->grant == 0,
                            .records = &d->record,
                            .n_records = 1,
                            .grant = d->grant,
@@ -235,21 +249,22 @@ static void propose(struct drop *d)
     proposal_start(p, d->node->settings.commit_timeout_ms);
 }
 
-/* The first attempt may have succeeded, and somebody may have used the name again. */
+/* The first attempt may have succeeded, and somebody may have used the name again. A leader of the previous
+ * release does not check that. */
 static void propose_if_same(struct drop *d)
 {
     uint64_t index;
 
-    if (ms_left(d) == 0 || d->life == 0) {
+    if (ms_left(d) == 0 || d->life.index == 0) {
         give_up(d, FLO_TIMEOUT, "");
     } else if (!read_index_after(d->node->read_index, d->locked_at, &index) ||
                raft_last_applied(&d->node->raft) < index) {
         return;
-    } else if (life_of(d) == d->life) {
+    } else if (life_of(d).index != 0 && life_matches(life_of(d), d->life)) {
         propose(d);
     } else {
         give_lock_back(d);
-        committed(d);
+        outlived(d, life_of(d));
     }
 }
 
@@ -262,9 +277,26 @@ static bool is_damaged(const struct drop *d)
     return db != NULL && (db_damage(db) != DB_NOT_DAMAGED || db_awaits_choice(db));
 }
 
+/* It has the lock, or needs none. told: the life that the leader has, if it said so. This node may be behind. */
+static void go_ahead(struct drop *d, struct life told)
+{
+    if (!d->tried) {
+        d->was_locked = d->grant != 0;
+        if (d->lent == 0) {
+            d->life = told.index != 0 ? told : life_of(d);
+        }
+    } else if (told.index == 0 || d->life.index == 0) {
+        d->state = DROP_AGAIN;
+        d->locked_at = now(d);
+        return;
+    }
+    propose(d);
+}
+
 static void lock_told(struct peer_request *r, const struct wire_msg *m, int rc)
 {
     struct drop *d = r->data;
+    struct life told = m != NULL ? m->of : (struct life){0};
 
     if (m != NULL && m->type == MSG_PEER_GRANT) {
         d->leader_id = r->to;
@@ -273,11 +305,8 @@ static void lock_told(struct peer_request *r, const struct wire_msg *m, int rc)
         if (d->lent != 0 && (m->peer_grant.txid != d->lent_at.txid ||
                              m->peer_grant.checksum != d->lent_at.checksum)) {
             end(d, FLO_LOST, "another client has written to it meanwhile");
-        } else if (d->tried) {
-            d->state = DROP_AGAIN;
-            d->locked_at = now(d);
         } else {
-            propose(d);
+            go_ahead(d, told);
         }
         return;
     }
@@ -285,16 +314,16 @@ static void lock_told(struct peer_request *r, const struct wire_msg *m, int rc)
         rc = (int)m->result.code;
     }
     if (rc == FLO_NOTFOUND && d->tried) {
-        committed(d);
+        outlived(d, told);
         return;
     }
     if (rc == FLO_NOTLEADER && (is_damaged(d) || voters_await_pages(d->node))) {
-        propose(d); /* the leader grants no lock while most replicas differ from the log */
+        go_ahead(d, told); /* the leader grants no lock while most replicas differ from the log */
         return;
     }
     switch (rc) {
         case FLO_FULL: /* nobody writes: this makes room */
-            propose(d);
+            go_ahead(d, told);
             break;
         case FLO_NOTLEADER:
         case FLO_NOLEADER:
@@ -316,7 +345,7 @@ static void lock_told(struct peer_request *r, const struct wire_msg *m, int rc)
 static void ask_lock(struct drop *d)
 {
     const struct db *db = db_find(d->node, d->name);
-    struct wire_msg m = {.type = MSG_PEER_LOCK};
+    struct wire_msg m = {.type = MSG_PEER_LOCK, .of = d->life};
 
     if (ms_left(d) == 0) {
         give_up(d, FLO_NOLEADER, "no leader: is there a majority of nodes?");
@@ -396,6 +425,7 @@ void drop_use_lock(struct drop *d, uint64_t grant, struct position at)
 {
     d->lent = grant;
     d->lent_at = at;
+    d->life = life_of(d);
 }
 
 static void free_those_over(struct node *n)

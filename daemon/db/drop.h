@@ -2,10 +2,12 @@
  *
  *   ASK     --leader ready--> LOCK      the write lock, first come, first served
  *   LOCK    --granted-------> PROPOSED  nobody writes: DROP goes into raft's log
- *   LOCK    --granted again-> AGAIN     PROPOSED only if it is still the same database
+ *   LOCK    --granted again-> AGAIN     if the leader does not check lives: this node does
  *   PROPOSED --committed----> INDEX     where in the log is that?
  *   INDEX   --answer--------> SPREAD    all nodes that are connected come there, and
  *                                       have removed the files: done
+ *
+ * An order removes one life (core/life.h): that which the leader names in its first answer.
  *
  * A writer is waited for, DROP_WAIT_MS at most, as by PostgreSQL's DROP DATABASE;
  * then the order is refused and nothing was changed. Readers are not: they keep the

@@ -490,7 +490,7 @@ static void send_hashes(struct resync *rs)
 
 static void ask(struct resync *rs)
 {
-    struct wire_msg m = {.type = MSG_RESYNC_BEGIN};
+    struct wire_msg m = {.type = MSG_RESYNC_BEGIN, .of = db_life(rs->db)};
 
     snprintf(m.resync_begin.db, sizeof m.resync_begin.db, "%s", rs->db->name);
     m.resync_begin.page_size = rs->page_size;

@@ -9,7 +9,7 @@
 /* Can the peer be a source? d: what it has. */
 static bool offers(const struct peer *peer, const struct db *db, struct peer_db *d)
 {
-    return peer->link != NULL && db_on_peer(peer, db->name, db->fsm, db->fsm_since, true, d) &&
+    return peer->link != NULL && db_on_peer(peer, db, true, d) &&
            (d->health == DB_HEALTHY || d->health == DB_LAGGING);
 }
 

@@ -365,7 +365,7 @@ static int check_begin(const struct node *n, const struct db *db,
     if (n->closing || !n->background_running) {
         return FLO_SHUTDOWN;
     }
-    if (db == NULL) {
+    if (db == NULL || !life_allows(m->of, db_life(db))) {
         return FLO_NOTFOUND;
     }
     if (db->state != DB_IS_GOOD && !db_is_waking(db)) {

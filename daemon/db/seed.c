@@ -84,6 +84,7 @@ static void propose(struct db_seed *b)
 
     b->has_sent = true;
     b->proposal = (struct proposal){.node = n,
+                                    .life = db_life(b->db),
                                     .records = b->part.records,
                                     .n_records = b->part.n_records,
                                     .grant = NO_GRANT,
@@ -101,7 +102,7 @@ static bool may_propose(const struct db_seed *b)
 
     return n->view.ready && !n->closing && !n->refuses &&
            upkeep_takes_entries(n->upkeep) &&
-           !peers_lag(n->peers, db->name, db->fsm.txid, PART_LAG_MAX);
+           !peers_lag(n->peers, db->name, db_life(db), db->fsm.txid, PART_LAG_MAX);
 }
 
 /* On the replica's worker. */

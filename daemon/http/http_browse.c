@@ -85,7 +85,7 @@ static void find_sick_peers(const struct peers *peers, struct screen *s)
 static bool is_sick_anywhere(const struct screen *s, const struct db_row *row)
 {
     for (unsigned i = 0; i < s->n_sick_peers; i++) {
-        const struct peer_db *copy = peer_report(s->sick_peers[i], row->name);
+        const struct peer_db *copy = peer_report(s->sick_peers[i], row->name, row_life(row));
 
         if (copy != NULL && is_sick_on(s->sick_peers[i], row->name, copy->health)) {
             return true;
@@ -178,7 +178,7 @@ static json_t *row_json(const struct node *n, const struct db_row *row)
         struct peer_db copy;
 
         if (p->link != NULL) {
-            bool is_known = db_on_peer(p, row->name, row->fsm, row->fsm_since, false, &copy);
+            bool is_known = row_on_peer(p, row, false, &copy);
             enum db_health health = is_known ? copy.health : DB_UNKNOWN;
 
             json_array_append_new(copies, copy_json(p->id, copy.position.txid, health, is_sick_on(p, row->name, health)));

@@ -72,6 +72,7 @@ struct offer
 {
     uint32_t from;
     uint64_t request, term, grant;
+    struct life life; /* that the proposer means */
     bool is_last; /* of its transaction, and to be answered */
     enum wire_keep keep;
     struct commit_part part;

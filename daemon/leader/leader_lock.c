@@ -9,6 +9,7 @@
  * FLO_STALE where a member is granted the lock and waits for raft to bring it. */
 #include "daemon/leader/leader_impl.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "core/error.h"
@@ -57,7 +58,7 @@ bool leader_send_missing(struct db *db, uint32_t to, uint64_t *txid, size_t *roo
     for (; reaches && r != NULL && r->txid <= db->fsm.txid &&
            (*room > 0 || !r->first);
          r = r->next) {
-        struct wire_msg m = {.type = MSG_ENTRY};
+        struct wire_msg m = {.type = MSG_ENTRY, .of = db_life(db)};
         m.entry.record =
             (struct wire_blob){.data = r->bytes, .len = (uint32_t)r->n};
         if (peers_send(db->node->peers, to, &m) == FLO_OK) {
@@ -115,7 +116,7 @@ static void send_fresh(struct db *db, const struct lock_waiter *w)
 
 static void send_grant(struct db *db, const struct lock_waiter *w)
 {
-    struct wire_msg m = {.type = MSG_PEER_GRANT, .request = w->request};
+    struct wire_msg m = {.type = MSG_PEER_GRANT, .request = w->request, .of = db_life(db)};
     struct position at = leader_next_position(db);
 
     m.peer_grant.term = db->node->leader->ready_term;
@@ -348,6 +349,15 @@ void leader_lock_tick(struct leader *l, struct db *db)
     lockq_tick(q, quiet_max_ms(l->node), leader_clock(l));
 }
 
+/* A drop may go on without the lock, and needs the life. */
+static void refuse_with_life(const struct db *db, uint32_t to, uint64_t request, int rc, const char *text)
+{
+    struct wire_msg m = {.type = MSG_RESULT, .request = request, .of = db_life(db), .result.code = (uint32_t)rc};
+
+    snprintf(m.result.text, sizeof m.result.text, "%s", text);
+    peers_send(db->node->peers, to, &m);
+}
+
 void leader_ask_lock(struct leader *l, uint32_t from, const struct wire_msg *m)
 {
     struct node *n = l->node;
@@ -362,6 +372,8 @@ void leader_ask_lock(struct leader *l, uint32_t from, const struct wire_msg *m)
         leader_reply(l, from, m->request, FLO_NOTLEADER, 0, "");
     } else if (db == NULL) {
         leader_reply(l, from, m->request, FLO_NOTFOUND, 0, "no such database");
+    } else if (!life_allows(m->of, db_life(db))) {
+        refuse_with_life(db, from, m->request, FLO_NOTFOUND, "the database was dropped, and another one has its name");
     } else if (claim(l, db, from, m)) {
         return; /* whatever the disks say: it has the lock already */
     } else if (is_guest(from) && m->peer_lock.held != 0 && !is_ahead &&
@@ -370,9 +382,9 @@ void leader_ask_lock(struct leader *l, uint32_t from, const struct wire_msg *m)
         leader_reply(l, from, m->request, FLO_LOST, db->fsm.txid,
                      "the database has changed since it was read");
     } else if (why_full(n) != NULL) {
-        leader_reply(l, from, m->request, FLO_FULL, 0, why_full(n));
+        refuse_with_life(db, from, m->request, FLO_FULL, why_full(n));
     } else if (!db_is_spread(db) || voters_await_pages(n)) {
-        leader_reply(l, from, m->request, FLO_NOTLEADER, 0, ""); /* asked again soon */
+        refuse_with_life(db, from, m->request, FLO_NOTLEADER, ""); /* asked again soon */
     } else if (!reaches) {
         leader_reply_stale(db, from, m->request);
     } else {

@@ -485,7 +485,7 @@ static int propose_transaction(struct leader *l, const struct offer *o)
     struct db *db = db_find(l->node, o->first.db);
     int rc;
 
-    if (db == NULL) {
+    if (db == NULL || !life_allows(o->life, db_life(db))) { /* a new one may be at the same position */
         return FLO_NOTFOUND;
     }
     rc = db_outcome(db, o->last.txid, o->last.commit_id);
@@ -510,8 +510,8 @@ static int propose_transaction(struct leader *l, const struct offer *o)
     return rc;
 }
 
-/* Nobody writes from here on: the lock is the proposer's until the database ends. A grant that is not
- * held may be of an earlier database of this name. */
+/* Nobody writes from here on: the lock is the proposer's until the database ends. After FLO_LOST
+ * the proposer asks for the lock again, and learns whether its database is still there. */
 static int propose_drop(struct leader *l, struct db *db, const struct offer *o)
 {
     struct lockq *q = &db->lockq;
@@ -520,7 +520,7 @@ static int propose_drop(struct leader *l, struct db *db, const struct offer *o)
     if (takeover_concerns(l, db)) {
         return takeover_defer(l, o);
     }
-    if (db->proposed != NULL || q->pinned || q->holder != o->grant) {
+    if (db->proposed != NULL || q->pinned || q->holder != o->grant || !life_allows(o->life, db_life(db))) {
         return FLO_LOST;
     }
     if (o->grant != 0) { /* else nobody gets the lock: the disk is full */
@@ -632,6 +632,7 @@ void leader_propose(struct leader *l, uint32_t from, const struct wire_msg *m)
     bool all = m->type != MSG_PROPOSE;
     struct offer o = {.from = from,
                       .request = m->request,
+                      .life = m->of,
                       .term = all ? m->propose_all.term : m->propose.term,
                       .grant = all ? m->propose_all.grant : m->propose.grant,
                       .is_last = all || m->propose.last,

@@ -238,7 +238,7 @@ static bool has_database(const struct peer *p, struct db_row *row)
         return true; /* no node can supply the database */
     }
     db_update_row(row);
-    return db_on_peer(p, row->name, row->fsm, row->fsm_since, false, &d) &&
+    return row_on_peer(p, row, false, &d) &&
            d.health < DB_DESYNCED && d.position.txid + MEMBERSHIP_LAG_MAX >= txid &&
            (d.position.txid > 0 || txid == 0);
 }

@@ -134,7 +134,7 @@ static const struct db *last_copy_on(const struct node *n, uint32_t id)
     const struct peer *p = peers_find(n->peers, id);
 
     for (const struct db *db = n->dbs; db != NULL && p != NULL; db = db->next) {
-        const struct peer_db *d = p->link != NULL ? peer_report(p, db->name) : NULL;
+        const struct peer_db *d = p->link != NULL ? peer_report(p, db->name, db_life(db)) : NULL;
 
         if (db->row != NULL && db->row->pages == PAGES_LOST && db->fsm.txid > 0 &&
             (d == NULL || d->health != DB_DESYNCED || d->position.txid > db->applied.txid)) {

@@ -193,6 +193,7 @@ static void send_owed(struct peer *peer)
 int peers_send(struct peers *p, uint32_t to, const struct wire_msg *m)
 {
     struct peer *peer;
+    int rc;
 
     if (to == p->node->settings.id) {
         dispatch(p, to, m);
@@ -207,7 +208,14 @@ int peers_send(struct peers *p, uint32_t to, const struct wire_msg *m)
     }
     link_gather(peer->link);
     send_owed(peer);
-    return link_send(peer->link, m);
+    if (m->of.index == 0 || peer->version < WIRE_LIVES_VERSION) {
+        return link_send(peer->link, m);
+    }
+    rc = link_send(peer->link, &(struct wire_msg){.type = MSG_ABOUT, .about = {m->of.index, m->of.term}});
+    if (rc == FLO_OK && (rc = link_send(peer->link, m)) != FLO_OK) {
+        link_close(peer->link, rc); /* or the next message would be taken for this life's */
+    }
+    return rc;
 }
 
 void peers_flush(struct peers *p)
@@ -225,6 +233,7 @@ static void report(struct peer *peer, const struct wire_msg *what)
 {
     struct wire_msg m = *what;
 
+    m.type = peer->version >= WIRE_LIVES_VERSION ? MSG_PROGRESS_LIVES : MSG_PROGRESS;
     m.progress.sent_us = uv_hrtime() / 1000;
     if (peer->echo_us != 0) { /* less the time it waited here */
         m.progress.echo_us = peer->echo_us + uv_hrtime() / 1000 - peer->echo_at;
@@ -236,13 +245,14 @@ static void report(struct peer *peer, const struct wire_msg *what)
 static void report_to(struct peers *p, struct peer *only)
 {
     struct wire_msg m = {.type = MSG_PROGRESS};
-    struct buf dbs;
+    struct buf dbs, lives;
 
     if (!p->node->raft_started) {
         return;
     }
     buf_init(&dbs, WIRE_BODY_MAX / 2);
-    if (p->node->hooks->report(p->node, &m, &dbs) == FLO_OK) {
+    buf_init(&lives, WIRE_BODY_MAX / 4);
+    if (p->node->hooks->report(p->node, &m, &dbs, &lives) == FLO_OK) {
         for (unsigned i = 0; i < p->n; i++) {
             struct peer *peer = &p->list[i];
             if (peer->link != NULL && (only == NULL || only == peer)) {
@@ -251,6 +261,7 @@ static void report_to(struct peers *p, struct peer *only)
         }
     }
     buf_close(&dbs);
+    buf_close(&lives);
 }
 
 void peers_announce(struct peers *p)
@@ -259,8 +270,14 @@ void peers_announce(struct peers *p)
     report_to(p, NULL);
 }
 
-static int parse_databases(struct peer *peer, struct wire_blob blob, uint32_t n)
+/* The previous release names no lives, but it has no database that was created after what it has applied. */
+static int parse_databases(struct peer *peer, const struct wire_msg *m)
 {
+    struct wire_blob blob = m->progress.databases;
+    uint32_t n = m->progress.n_databases;
+    bool has_lives = m->type == MSG_PROGRESS_LIVES;
+    struct cursor lives = cursor_of(has_lives ? m->progress_lives.lives.data : NULL,
+                                    has_lives ? m->progress_lives.lives.len : 0);
     struct cursor c = cursor_of(blob.data, blob.len);
     struct peer_db *dbs;
 
@@ -277,7 +294,9 @@ static int parse_databases(struct peer *peer, struct wire_blob blob, uint32_t n)
         dbs[i].position.txid = cursor_u64(&c);
         dbs[i].position.checksum = cursor_u64(&c);
         dbs[i].health = cursor_u8(&c);
-        if (c.bad || !db_name_valid(name) || dbs[i].health > DB_UNKNOWN) {
+        dbs[i].life.index = has_lives ? cursor_u64(&lives) : m->progress.index;
+        dbs[i].life.term = has_lives ? cursor_u64(&lives) : LIFE_AT_LATEST;
+        if (c.bad || lives.bad || !db_name_valid(name) || dbs[i].health > DB_UNKNOWN) {
             free(dbs);
             return FLO_PROTOCOL;
         }
@@ -295,7 +314,7 @@ static int parse_databases(struct peer *peer, struct wire_blob blob, uint32_t n)
 
 static void progress(struct peer *peer, const struct wire_msg *m)
 {
-    int rc = parse_databases(peer, m->progress.databases, m->progress.n_databases);
+    int rc = parse_databases(peer, m);
 
     if (rc != FLO_OK) {
         link_close(peer->link, rc);
@@ -338,11 +357,17 @@ static void on_message(struct link *l, const struct wire_msg *m)
     struct peer *peer = l->data;
 
     node_look_for_stall(peer->node); /* a grant may have lain here for long */
-    if (m->type == MSG_PROGRESS) {
+    if (m->type == MSG_PROGRESS || m->type == MSG_PROGRESS_LIVES) {
         progress(peer, m);
-        return;
+    } else if (m->type == MSG_ABOUT) {
+        peer->about = (struct life){m->about.index, m->about.term};
+    } else {
+        struct wire_msg whole = *m;
+
+        whole.of = peer->about;
+        peer->about = (struct life){0};
+        dispatch(peer->node->peers, peer->id, &whole);
     }
-    dispatch(peer->node->peers, peer->id, m);
 }
 
 static void on_close(struct link *l, int reason)
@@ -399,6 +424,7 @@ static void link_up(struct peers *p, struct peer *peer, struct channel *channel,
     peer->linked_at = uv_now(p->node->loop);
     peer->failures = 0;
     peer->echo_us = 0;
+    peer->about = (struct life){0};
     link_start(l, channel);
     /* One that connects, does not like us, and hangs up, each few seconds, is told
      * of when it has said something. */
@@ -664,10 +690,10 @@ void peers_close(struct peers *p)
     fail_requests(p, 0, FLO_SHUTDOWN);
 }
 
-bool peers_lag(const struct peers *p, const char *db, uint64_t txid, unsigned most)
+bool peers_lag(const struct peers *p, const char *db, struct life life, uint64_t txid, unsigned most)
 {
     for (unsigned i = 0; i < p->n; i++) {
-        const struct peer_db *d = peer_report(&p->list[i], db);
+        const struct peer_db *d = peer_report(&p->list[i], db, life);
 
         if (d != NULL && peer_takes_part(&p->list[i]) &&
             (d->health == DB_HEALTHY || d->health == DB_LAGGING) &&

@@ -52,6 +52,7 @@ struct peer_db
     char name[DB_NAME_MAX + 1];
     struct position position;
     enum db_health health;
+    struct life life;
 };
 
 struct id_list
@@ -105,6 +106,7 @@ struct peer
     uint64_t linked_at; /* uv_now() */
     uint64_t congested_until; /* uv_now() */
     uint16_t version; /* of the protocol, on its last link; 0: there was none */
+    struct life about; /* of the next message on its link */
     uint64_t too_old_until; /* uv_now(); it was refused for its release: standing.h */
     char program[STATUS_VERSION_BYTES]; /* its version, on its last link; "": not known */
     bool is_present, was_member; /* as the events last said: presence.h */
@@ -139,7 +141,7 @@ struct peer
     uint32_t format; /* of log entries that it reads; 0: not heard yet */
     struct peer_db *dbs; /* owned; in the order of their names */
     unsigned n_dbs;
-    bool leaves_out;     /* the databases that it has closed: see db_on_peer */
+    bool leaves_out;     /* the databases that it has closed: see peer_has */
     uint32_t n_unsure, n_behind; /* of these */
 };
 
@@ -256,19 +258,42 @@ int peers_send(struct peers *p, uint32_t to, const struct wire_msg *m);
 /* Messages to members gather until this is called, before the loop waits. */
 void peers_flush(struct peers *p);
 
-/* What this member has reported of a database, or NULL. */
 static inline int peer_db_order(const void *a, const void *b)
 {
     return strcmp(a, b); /* the name is first */
 }
 
-static inline const struct peer_db *peer_report(const struct peer *p, const char *db)
+static inline const struct peer_db *peer_report_by_name(const struct peer *p, const char *db)
 {
     return p->n_dbs > 0 ? bsearch(db, p->dbs, p->n_dbs, sizeof *p->dbs, peer_db_order) : NULL;
 }
 
+/* What this member has reported of a database, or NULL. */
+static inline const struct peer_db *peer_report(const struct peer *p, const char *db, struct life life)
+{
+    const struct peer_db *d = peer_report_by_name(p, db);
+
+    return d != NULL && life_allows(d->life, life) ? d : NULL;
+}
+
+/* What a member has of the database. One that has many leaves the closed ones out of its reports:
+ * they are where the log is. If it is not sure of all of these, that counts only for the hopeful.
+ * False: not known, or it has another database of that name. */
+static inline bool peer_has(const struct peer *p, const char *name, struct life life, struct position fsm,
+                            uint64_t fsm_since, bool is_hopeful, struct peer_db *out)
+{
+    const struct peer_db *listed = peer_report_by_name(p, name);
+
+    *out = (struct peer_db){.position = fsm, .health = DB_HEALTHY};
+    if (listed != NULL && life_allows(listed->life, life)) {
+        *out = *listed;
+        return true;
+    }
+    return listed == NULL && p->leaves_out && p->index >= fsm_since && (is_hopeful || p->n_unsure == 0);
+}
+
 /* Is a member that is connected and well more than `most` transactions behind txid? */
-bool peers_lag(const struct peers *p, const char *db, uint64_t txid, unsigned most);
+bool peers_lag(const struct peers *p, const char *db, struct life life, uint64_t txid, unsigned most);
 
 /* Report to all members, now. */
 void peers_announce(struct peers *p);

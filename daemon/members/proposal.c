@@ -66,7 +66,7 @@ static size_t window(const struct proposal *p)
 /* The last record is the question: answered at once, p may be gone then. */
 static void ask(struct proposal *p, struct wire_blob record)
 {
-    struct wire_msg m = {.type = p->all ? MSG_PROPOSE_ALL : MSG_PROPOSE};
+    struct wire_msg m = {.type = p->all ? MSG_PROPOSE_ALL : MSG_PROPOSE, .of = p->life};
 
     if (p->part.n_parts != 0) {
         m.type = MSG_PROPOSE_PART;
@@ -98,7 +98,7 @@ static void send_more(struct proposal *p)
     while (p->n_sent < p->n_records && p->n_sent < p->n_applied + window(p)) {
         const struct buf *b = &p->records[p->n_sent++];
         struct wire_blob record = {.data = b->data, .len = (uint32_t)b->len};
-        struct wire_msg m = {.type = MSG_PROPOSE};
+        struct wire_msg m = {.type = MSG_PROPOSE, .of = p->life};
         if (p->n_sent == p->n_records) {
             ask(p, record);
             return;
@@ -121,11 +121,21 @@ static bool stands_still(const struct proposal *p)
                 STILL_ELECTIONS * (uint64_t)n->settings.election_ms);
 }
 
+static bool leader_checks_life(const struct proposal *p)
+{
+    const struct peer *leader = peers_find(p->node->peers, p->node->view.id);
+
+    return p->life.index != 0 && (leader == NULL || leader->version >= WIRE_LIVES_VERSION);
+}
+
 static void try_send(struct proposal *p)
 {
     struct node *n = p->node;
 
-    if (n->view.ready && (!p->sent || stands_still(p))) {
+    if (n->view.ready && !p->sent && p->repeats_by_life && p->commit.in_doubt && !leader_checks_life(p)) {
+        proposal_cancel(p);
+        p->done(p, FLO_LOST, 0); /* the caller has to check the life itself */
+    } else if (n->view.ready && (!p->sent || stands_still(p))) {
         p->sent = true;
         p->attempts++;
         p->n_sent = p->n_applied = 0;

@@ -29,6 +29,8 @@ struct node;
 struct proposal
 {
     struct node *node;
+    struct life life; /* of their database; a leader that has another one refuses them */
+    bool repeats_by_life; /* nothing else keeps a second attempt from another database: see try_send */
     const struct buf *records; /* borrowed until done */
     size_t n_records;
     uint64_t grant; /* 0: not under the write lock */

@@ -234,6 +234,7 @@ static void propose(struct lease *l)
     assert(c->builder.head.txid == c->batch.txid && c->batch.txid == l->db->applied.txid + 1);
     l->active_at = lease_now(l);
     p->node = l->node;
+    p->life = db_life(l->db);
     p->records = is_batch ? &c->joined : c->builder.records;
     p->n_records = is_batch ? 1 : c->builder.n_records;
     p->grant = l->lock.number != 0 ? l->lock.number : NO_GRANT;

@@ -105,7 +105,7 @@ enum wire_keep lease_keep(const struct lease *l, bool more_follow)
 static void ask_leader(struct lease *l, uint32_t timeout_ms, uint64_t txid,
                        void (*cb)(struct peer_request *, const struct wire_msg *, int))
 {
-    struct wire_msg m = {.type = MSG_PEER_LOCK};
+    struct wire_msg m = {.type = MSG_PEER_LOCK, .of = db_life(l->db)};
 
     assert(l->ask.number == 0);
     memcpy(m.peer_lock.db, l->db->name, sizeof l->db->name);

@@ -37,21 +37,22 @@ const char *log_quote(const char *s)
 }
 
 /* All are asleep, so the manifest goes into their rows. */
-struct db_row *db_add_row(struct node *n, const char *name, uint64_t created, bool exact)
+struct db_row *db_add_row(struct node *n, const char *name, struct life life)
 {
     struct db_row *row = catalog_add(n->catalog, name, ROW_GOOD);
 
     REQUIRE(row != NULL && db_name_valid(name));
-    row->created = created;
-    row->created_exact = exact;
+    row->created = life.index;
+    row->created_exact = life.term != LIFE_AT_LATEST;
+    row->created_term = row->created_exact ? life.term : 0;
     return row;
 }
 
-int db_create_at(struct node *n, const char *name, uint64_t created, bool exact, struct db **out)
+int db_create_at(struct node *n, const char *name, struct life life, struct db **out)
 {
     static struct db db;
 
-    db.row = db_add_row(n, name, created, exact);
+    db.row = db_add_row(n, name, life);
     *out = &db;
     return FLO_OK;
 }
@@ -194,7 +195,7 @@ static bool restored(struct node *n, const void *data, size_t len)
     snprintf(n->settings.dir, sizeof n->settings.dir, "/nonexistent");
     n->members->node = n;
     fsm_init(n);
-    REQUIRE(db_create_at(n, "of_before", 0, false, &old) == FLO_OK);
+    REQUIRE(db_create_at(n, "of_before", (struct life){0, LIFE_AT_LATEST}, &old) == FLO_OK);
     handed_over = raft_malloc(len + 1);
     REQUIRE(handed_over != NULL);
     memcpy(handed_over, data, len);
@@ -263,6 +264,7 @@ static void check_same(struct node *a, struct node *b)
         const struct db_row *other = catalog_find(b->catalog, row->name);
 
         REQUIRE(db_name_valid(row->name) && other != NULL && !row->in_manifest);
+        REQUIRE(row->created_term == 0 || life_matches(row_life(row), row_life(other)));
         REQUIRE(position_equal(row->fsm, other->fsm));
         REQUIRE(row->n_pages == other->n_pages && row->page_size == other->page_size);
     }

@@ -81,8 +81,13 @@ void tokens_ask_any(sqlite3 *db);
 
 int side_look(struct app *a);
 int side_write(struct app *a);
+int side_make(struct app *a); /* without a write */
 int side_drop(struct app *a);
 void side_act(struct app *a); /* one of these */
 void side_close(struct app *a);
+
+/* ---- lives.c ---- */
+
+bool lives_run_errand(struct app *a); /* false: it has none */
 
 #endif

@@ -376,6 +376,7 @@ void check_node(int i)
     check_commit(i, &n->raft);
     check_stored(i, &n->raft);
     check_replica(i, n);
+    lives_check_node(i);
     if (raft_state(&n->raft) == RAFT_LEADER) {
         check_grants(i, n);
     }

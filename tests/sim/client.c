@@ -290,6 +290,8 @@ static void client_main(void *arg)
         if (sim.scripted) {
             script_obey(a);
             rest(a, 100000);
+        } else if (lives_run_errand(a)) {
+            continue;
         } else if (rush[a->node] > 0) {
             rush[a->node]--;
             app_open(a);

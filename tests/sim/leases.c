@@ -236,12 +236,13 @@ bool leases_find_late(const struct node *n, struct wire_blob records, struct rec
 WRAP(void, leader_propose, struct leader *l, uint32_t from, const struct wire_msg *m)
 {
     struct wire_blob records = m->type == MSG_PROPOSE_ALL ? m->propose_all.records : m->propose.record;
-    uint64_t refused = l->node->counters.late_commits;
+    uint64_t refused = l->node->counters.late_commits, last = raft_last_index(&l->node->raft);
     struct record first, late;
     bool is_late = leases_find_late(l->node, records, &late) &&
                    record_decode(records.data, load_u32(records.data), &first) == FLO_OK;
 
     __real_leader_propose(l, from, m);
+    lives_offer_taken(l->node, from, m->request, last);
     if (is_late && l->node->counters.late_commits > refused) {
         sim.counters[is_guest(from) ? COUNT_late_from_guest : COUNT_late_from_daemon]++;
         sim.counters[is_guest(from) ? COUNT_mixed_from_guest : COUNT_mixed_from_daemon] += late.txid > first.txid;

@@ -331,6 +331,9 @@ int __wrap_statvfs(const char *path, struct statvfs *st)
     st->f_frsize = st->f_bsize = 4096;
     st->f_blocks = 1u << 30;
     st->f_bavail = st->f_bfree = nodes[sim.cur->node].full_disk ? 0 : st->f_blocks;
+    if (nodes[sim.cur->node].low_disk && st->f_bavail != 0) {
+        st->f_bavail = st->f_bfree = (60u << 20) / st->f_frsize;
+    }
     return 0;
 }
 

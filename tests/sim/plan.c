@@ -324,6 +324,11 @@ static void slow_disk(void)
     at(fate, rnd_between(100000, 3000000), disk_fast, NULL, (uint64_t)i);
 }
 
+static void remake(void)
+{
+    lives_strike(victim());
+}
+
 /* ---- The plan ------------------------------------------------------------------------ */
 
 static void strike(void *arg, uint64_t number)
@@ -333,7 +338,7 @@ static void strike(void *arg, uint64_t number)
         [FAULT_POWER] = lose_power,        [FAULT_STOP] = stop_daemon,    [FAULT_KILL_CLIENT] = kill_client,
         [FAULT_STOP_CLIENT] = stop_client, [FAULT_SLOW_DISK] = slow_disk, [FAULT_LEAVE] = leave,
         [FAULT_DRAIN] = drain,             [FAULT_RESET] = reset_streams, [FAULT_MEMBERS] = change_members,
-        [FAULT_TRANSFER] = transfer};
+        [FAULT_TRANSFER] = transfer,       [FAULT_REMAKE] = remake};
     enum trait fault = swarm_pick(FAULT_PARTITION, FAULT_TRANSFER);
 
     (void)arg;
@@ -380,7 +385,7 @@ void plan_heal(void)
     net_mend();
     runners_heal();
     for (unsigned i = 0; i < sim.n; i++) {
-        nodes[i].slow_disk = nodes[i].full_disk = false;
+        nodes[i].slow_disk = nodes[i].full_disk = nodes[i].low_disk = false;
         if (nodes[i].daemon != NULL) {
             nodes[i].daemon->stopped_until = 0;
         }

@@ -81,6 +81,7 @@ void rebuild_entry_applied(uint64_t index, const struct raft_buffer *entry)
     while (entry_next(&c, &bytes, &n) == FLO_OK && record_decode(bytes, n, &r) == FLO_OK) {
         if (strcmp(r.db, "side") == 0) {
             side_record_applied(&r);
+            lives_record_applied(index, &r);
         } else if (r.kind == RECORD_TRANSACTION && r.txid == newest_txid + 1 && r.txid < SIM_TXIDS &&
                    r.before == chain[newest_txid].checksum) {
             extend_chain(&r, index, entry);

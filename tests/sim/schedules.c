@@ -26,6 +26,9 @@ enum { L = CLIENT(1, 0), M = CLIENT(1, 1), A = CLIENT(2, 0), B = CLIENT(2, 1), C
     DO(A, side_write, SQLITE_OK), DO(A, attach_side, SQLITE_OK), BEGIN(A), \
         SQL(A, "CREATE TABLE side.t(v)", SQLITE_OK)
 #define JOINT_IS_WHOLE {PASS, 0, 1000}, DO(C, attach_side, SQLITE_OK), SQL(C, "INSERT INTO side.t VALUES (1)", SQLITE_OK)
+#define SIDE(who) DO(who, side_write, SQLITE_OK)
+/* Node 3 stays connected, and gets no more of the log. */
+#define STRAND_3 {PASS, 0, 200}, {DEAFEN, 3, 12000}
 /* M's batch is about to follow L's into the log. */
 #define OVERLAP                                                                                         \
     {DISTANCE, 0, 20}, {PASS, 0, 6000}, SHARE(L), SHARE(M), SHARE(L), SHARE(M), GO(L, write_statement), \
@@ -253,6 +256,26 @@ const struct script scripts[] = {
      {DO(A, side_write, SQLITE_OK), DO(A, side_write, SQLITE_OK), {KILL, 2}, DO(C, side_drop, SQLITE_OK),
       DO(C, side_write, SQLITE_OK), DO(A, side_look, ANY_RESULT), DO(C, side_write, SQLITE_OK),
       DO(A, side_look, ANY_RESULT), DO(A, side_write, ANY_RESULT)}},
+
+    /* ---- A node misses a drop, and the next database of that name ---- */
+    {"drop-repeated-after-remake",
+     {SIDE(L), {LOW_DISK, 2, 1}, {LOW_DISK, 3, 1}, {PASS, 0, 2000}, {LOW_DISK, 1, 1}, {PASS, 0, 2000}, GO(L, side_drop),
+      UNTIL("node 1 proposes a drop"), {CUT, 2, 1}, {CUT, 3, 1}, {PASS, 0, 20}, {CUT, 1}, {LOW_DISK, 1}, {LOW_DISK, 2},
+      {LOW_DISK, 3}, {PASS, 0, 2500}, SIDE(C),
+      {MEND}, {EXPECT, L, SQLITE_ERROR}, {PASS, 0, 1000}, DO(C, side_look, SQLITE_OK)}},
+    {"commit-repeated-after-remake",
+     {GO(A, side_write), UNTIL("client 2.0 sends COMMIT"), {PAUSE, A}, {CUT, 1, 2}, {DEAFEN, 2, 4000},
+      UNTIL("side version 1"), GO(C, side_drop), UNTIL("side version 2"), {PASS, 0, 100}, GO(L, side_write),
+      UNTIL("client 1.0 sends INIT"), {PAUSE, L}, {PASS, 0, 100}, {KILL, L}, {PASS, 0, 100},
+      {MEND}, {RESET, 1, 2}, {PASS, 0, 3000}, {RESUME, A}, {EXPECT, A, ANY_RESULT}}},
+    {"lock-after-remake",
+     {DO(A, side_make, SQLITE_OK), DO(C, attach_side, SQLITE_OK), STRAND_3, DO(A, side_drop, SQLITE_OK), SIDE(L),
+      SQL(C, "BEGIN IMMEDIATE; ROLLBACK", ANY_RESULT), {PASS, 0, 200}}},
+    {"resync-beside-dropped",
+     {SIDE(A), SIDE(A), SIDE(A), STRAND_3, DO(A, side_drop, SQLITE_OK), SIDE(L), {PASS, 0, 200}, {RESYNC, 1}, {PASS, 0, 3000}, SIDE(L)}},
+    {"resync-meets-remade",
+     {SIDE(A), {PASS, 0, 200}, {DEAFEN, 3, 5000}, {DELAY, 3, 1500}, {RESYNC, 3}, GO(A, side_drop),
+      UNTIL("side version 2"), {PASS, 0, 100}, SIDE(L), SIDE(L), {PASS, 0, 3000}}},
 
     /* ---- A COMMIT of two databases ---- */
     {"second-database-too-big",

@@ -231,6 +231,8 @@ static void take(const struct step *s)
         case MEND: net_mend(); break;
         case FAIL: p->failures[p->failures[0].text != NULL] = *s; break;
         case FILL_DISK: nodes[node].full_disk = true; break;
+        case LOW_DISK: nodes[node].low_disk = s->value != 0; break;
+        case RESYNC: lives_resync(node); break;
         case EMPTY: empty_file(node, s->text); break;
         case LIMIT: nodes[node].node->settings.max_transaction_bytes = (uint64_t)s->value; break;
         case UNASKED: sim.unasked = (uint32_t)s->who; break;

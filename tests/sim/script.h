@@ -31,6 +31,8 @@ enum verb {
     MEND,      /* every cut */
     FAIL,      /* after `skip` calls of `text`, its next one returns `value`: see FALLIBLE */
     FILL_DISK, /* it reports no free space */
+    LOW_DISK,  /* it has less than min-free if `value` is 1, and else enough */
+    RESYNC,    /* of all its replicas */
     EMPTY,     /* its file `text` loses all content */
     LIMIT,     /* max-transaction is `value` bytes */
     UNASKED,   /* the leader does not ask it about its guests */

@@ -179,6 +179,13 @@ int side_write(struct app *a)
     return rc;
 }
 
+int side_make(struct app *a)
+{
+    int rc = a->side != NULL ? SQLITE_OK : open_side(a);
+
+    return rc != SQLITE_OK ? rc : sql_run(a->side, "BEGIN IMMEDIATE; ROLLBACK");
+}
+
 int side_drop(struct app *a)
 {
     uint64_t before = newest_version;

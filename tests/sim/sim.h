@@ -14,6 +14,7 @@
  *   programs.h programs with a lease         parcels.c  small writes as large ones
  *   rebuild.c  what each disk can rebuild    doom.c     a minority never returns
  *   swarm.h    what a seed has at all        side.c     a database that is dropped
+ *   lives.c    its drops and creations
  *   tokens.c   flotilla_committed()          script.h   schedules as tables
  *
  * A "proc" is what would be a process: a daemon, or one application. All of
@@ -76,7 +77,8 @@
     X(wrote_nothing) X(write_interrupted) X(parcel_interrupted)              \
     X(leader_transferred) X(transfer_cut) X(token_committed) X(token_lost)   \
     X(write_attached) X(side_dropped) X(side_made_anew)                      \
-    X(side_read_without_daemon)                                              \
+    X(side_read_without_daemon) X(side_remade_unseen) X(dropper_cut_off)     \
+    X(drop_without_lock) X(drop_traced)                                      \
     X(guest_unanswered) X(guest_link_cut) X(guest_link_reset)
 #define SIM_DOOM_COUNTERS(X) X(minority_destroyed) X(survivor_lacked_pages) X(survivor_crashed)
 #define SIM_PROGRAM_COUNTERS(X)                                              \
@@ -185,6 +187,7 @@ struct sim_node
     bool unpowered;    /* since a power loss, until something starts there */
     bool destroyed;    /* nothing starts there again */
     bool slow_disk, full_disk;
+    bool low_disk; /* below min-free, but it still takes the log */
     bool torn; /* a part of what its journal writes is there */
     struct proc *clients[SIM_CLIENTS];
 };
@@ -403,6 +406,12 @@ bool rebuild_is_possible(int i); /* of all acknowledged writes, from node i's di
 void side_commit_named(uint64_t commit_id); /* by the current application */
 void side_record_applied(const struct record *r);
 void side_check_final(void);
+
+void lives_strike(int node); /* it misses a drop of side.db, and the next creation */
+void lives_resync(int node); /* also a leader, as when it repairs a replica */
+void lives_offer_taken(struct node *leader, uint32_t from, uint64_t request, uint64_t last_before);
+void lives_record_applied(uint64_t index, const struct record *r);
+void lives_check_node(int node);
 
 void shortcuts_start(void);
 void shortcuts_check(const struct db *at_leader); /* whose lock is held */

@@ -12,7 +12,7 @@
     X(FAULT_PARTITION, 60, 2) X(FAULT_ONE_WAY, 60, 1) X(FAULT_KILL, 60, 2) X(FAULT_POWER, 60, 2)     \
     X(FAULT_STOP, 60, 2) X(FAULT_KILL_CLIENT, 60, 2) X(FAULT_STOP_CLIENT, 60, 1)                     \
     X(FAULT_SLOW_DISK, 60, 1) X(FAULT_LEAVE, 60, 1) X(FAULT_DRAIN, 60, 2) X(FAULT_RESET, 60, 2)      \
-    X(FAULT_MEMBERS, 60, 2) X(FAULT_TRANSFER, 60, 3)                                                 \
+    X(FAULT_MEMBERS, 60, 2) X(FAULT_REMAKE, 40, 2) X(FAULT_TRANSFER, 60, 3)                          \
     /* ambush.c */                                                                                   \
     X(AMBUSH_GROUP, 80, 50) X(AMBUSH_KILL_AT_GRANT, 70, 12) X(AMBUSH_KILL_AT_COMMIT, 70, 14)         \
     X(AMBUSH_DRAIN, 70, 4) X(AMBUSH_STOP, 70, 24) X(AMBUSH_SLOW_STATEMENT, 50, 40)                   \

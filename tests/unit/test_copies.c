@@ -38,7 +38,7 @@ static void reports(uint32_t id, enum db_health health, uint64_t txid, uint64_t 
     struct peer *p = &fixture->host.node.peers->list[id - 2];
     struct peer_db *d = &fixture->reports[id - 1];
 
-    *d = (struct peer_db){"app", {txid, checksum}, health};
+    *d = (struct peer_db){.name = "app", .position = {txid, checksum}, .health = health};
     *p = (struct peer){.id = id,
                        .link = &fixture->link,
                        .leader_term = TERM,

@@ -14,6 +14,7 @@
 #include "core/error.h"
 #include "core/replica.h"
 #include "core/sigbus.h"
+#include "daemon/recover_db.h"
 #include "tests/unit/commits.h"
 
 static void sqlite(const struct fixture *f, const char *sql)
@@ -74,7 +75,7 @@ static void leave_files(struct fixture *f, uint64_t created)
 {
     struct db *db;
 
-    assert_int_equal(db_create_at(f->n, "other", created, true, &db), FLO_OK);
+    assert_int_equal(db_create_at(f->n, "other", (struct life){created, 1}, &db), FLO_OK);
     run_all(db);
     commit_first(db);
     run_all(db);
@@ -90,10 +91,36 @@ static void test_files_of_an_earlier_database(void **state)
     struct db *db;
 
     leave_files(f, 5);
-    assert_int_equal(db_create_at(f->n, "other", 9, true, &db), FLO_OK);
+    assert_int_equal(db_create_at(f->n, "other", (struct life){9, 1}, &db), FLO_OK);
     run_all(db);
     assert_int_equal(db->state, DB_IS_GOOD);
     assert_int_equal(db->applied.txid, 0);
+    end_db(db);
+}
+
+/* After a restore, another history has a CREATE at the same index. No other node may have the files. */
+static void test_files_of_a_rival_database(void **state)
+{
+    struct fixture *f = *state;
+    struct db *db;
+    struct salvage plan;
+    char command[128];
+
+    leave_files(f, 5);
+    salvage_plan(&plan, f->n, &(struct chain){.name = "other", .life = {5, 1}});
+    assert_false(plan.replaces_files);
+    salvage_plan(&plan, f->n, &(struct chain){.name = "other", .life = {5, 2}});
+    assert_true(plan.replaces_files);
+    assert_int_equal(db_create_at(f->n, "other", (struct life){5, 0}, &db), FLO_OK); /* no term, no proof */
+    run_all(db);
+    assert_int_equal(db->applied.txid, 1);
+    end_db(db);
+    assert_int_equal(db_create_at(f->n, "other", (struct life){5, 2}, &db), FLO_OK);
+    run_all(db);
+    assert_int_equal(db->state, DB_IS_GOOD);
+    assert_int_equal(db->applied.txid, 0);
+    snprintf(command, sizeof command, "ls %s/other.db.kept-* >/dev/null", f->dir);
+    assert_int_equal(system(command), 0);
     end_db(db);
 }
 
@@ -104,11 +131,11 @@ static void test_files_of_a_later_database(void **state)
     struct db *earlier, *later;
 
     leave_files(f, 9);
-    assert_int_equal(db_create_at(f->n, "other", 5, true, &earlier), FLO_OK);
+    assert_int_equal(db_create_at(f->n, "other", (struct life){5, 1}, &earlier), FLO_OK);
     run_all(earlier);
     assert_int_equal(earlier->state, DB_IS_OPENING);
     db_drop(earlier);
-    assert_int_equal(db_create_at(f->n, "other", 9, true, &later), FLO_OK);
+    assert_int_equal(db_create_at(f->n, "other", (struct life){9, 1}, &later), FLO_OK);
     run_all(later);
     assert_int_equal(later->state, DB_IS_OPENING); /* until the first is done */
     end_db(earlier);
@@ -193,6 +220,7 @@ int main(void)
         T(test_changed_while_closed),
         T(test_dropped_while_closed),
         T(test_files_of_an_earlier_database),
+        T(test_files_of_a_rival_database),
         T(test_files_of_a_later_database),
         T(test_removed_files_are_put_back),
         T(test_overwritten_files),

@@ -12,6 +12,7 @@
 #include "daemon/db/upkeep.h"
 #include "daemon/fsm.h"
 #include "daemon/leader/leader.h"
+#include "daemon/raft/raft_guard.h"
 #include "tests/unit/commits.h"
 
 /* Raft has committed the first record of a long transaction, and no more. */
@@ -170,6 +171,63 @@ static void test_no_snapshot_of_what_is_not_stored(void **state)
     assert_int_equal(snapshot(n), 0);
 }
 
+static struct life life_in(const struct buf *manifest)
+{
+    struct manifest_db db;
+    struct cursor body;
+    uint32_t count;
+    uint64_t index;
+
+    assert_int_equal(manifest_open(manifest->data, manifest->len, &count, &index, &body), FLO_OK);
+    assert_true(manifest_next(&body, &db));
+    assert_int_equal(db.shadows, 77);
+    return db.life;
+}
+
+/* The lineage forgets old terms, and does not know this one. */
+static void test_manifest_keeps_the_life(void **state)
+{
+    struct fixture *f = *state;
+    struct db_row *row = f->db->row;
+    struct lineage terms;
+    struct buf out;
+
+    row->created = 5;
+    row->created_term = 3;
+    row->created_exact = true;
+    row->shadows = 77;
+    assert_true(lineage_add(&f->n->guard->lineage, 10, 0) && lineage_add(&f->n->guard->lineage, 20, 9));
+    buf_init(&out, 1 << 20);
+    assert_int_equal(manifest_encode(f->n, 20, &out), FLO_OK);
+    assert_int_equal(life_in(&out).index, 5);
+    assert_int_equal(life_in(&out).term, 3);
+    fsm_lineage(&(struct raft_install_snapshot){.data = {out.data, out.len}}, &terms);
+    assert_int_equal(terms.n, 2);
+    assert_int_equal(lineage_listed_term(&terms, 20), 9);
+    buf_close(&out);
+}
+
+static void test_manifest_replaces_a_rival(void **state)
+{
+    struct fixture *f = *state;
+    struct db *old = f->db;
+    struct buf out;
+
+    old->row->created = 5;
+    old->row->created_term = 3;
+    old->row->created_exact = true;
+    buf_init(&out, 1 << 20);
+    assert_int_equal(manifest_encode(f->n, 20, &out), FLO_OK);
+    old->row->created_term = 2;
+    f->n->members->node = f->n->upkeep->node = f->n;
+    fsm_init(f->n);
+    assert_int_equal(f->n->fsm.restore(&f->n->fsm, &(struct raft_buffer){out.data, out.len}), 0);
+    assert_true(old->dropped);
+    end_db(old);
+    f->db = db_find(f->n, "app");
+    assert_int_equal(db_life(f->db).term, 3);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -179,6 +237,8 @@ int main(void)
         T(test_rest_does_not_wait_for_ever),
         T(test_no_snapshot_within_a_transaction),
         T(test_no_snapshot_of_what_is_not_stored),
+        T(test_manifest_keeps_the_life),
+        T(test_manifest_replaces_a_rival),
     };
 #undef T
 

@@ -1029,12 +1029,12 @@ static void test_owner_sync_fails(void **state)
     start(&at_3);
     for (unsigned i = 0; i < 2; i++) {
         arm(FAULT_SYSTEM, 1);
-        CHECK(replica_set_created(&rep, 5, 9) == FLO_IO);
+        CHECK(replica_set_life(&rep, (struct life){5, 2}, 9) == FLO_IO);
         disarm();
-        CHECK(replica_created(dir, "app", 9) == 0);
+        CHECK(replica_life(dir, "app", 9).index == 0);
     }
-    CHECK(replica_set_created(&rep, 5, 9) == FLO_OK);
-    CHECK(replica_created(dir, "app", 9) == 5);
+    CHECK(replica_set_life(&rep, (struct life){5, 2}, 9) == FLO_OK);
+    CHECK(replica_life(dir, "app", 9).index == 5);
     replica_close(&rep);
     remove_files();
 }

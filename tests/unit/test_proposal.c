@@ -143,12 +143,27 @@ static void a_node_that_closes_does_not_know_what_became_of_the_rest(void **stat
     it_ended(f, FLO_UNKNOWN);
 }
 
+/* As with a leader of the previous release, nothing would keep it from the next database of that name. */
+static void a_drop_in_doubt_is_not_repeated_without_its_life(void **state)
+{
+    struct fixture *f = *state;
+
+    f->proposal.repeats_by_life = true;
+    start(f, true);
+    f->node.view.term = 2;
+    peers_leader_is(&f->peers, 2);
+    proposals_kick(&f->node);
+    assert_int_equal(f->n_sent, 1);
+    it_ended(f, FLO_LOST);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
         T(without_a_leader_it_ends_at_its_deadline),
         T(without_an_answer_its_outcome_is_unknown),
+        T(a_drop_in_doubt_is_not_repeated_without_its_life),
         T(a_node_that_closes_ends_what_was_not_sent),
         T(a_node_that_closes_does_not_know_what_became_of_the_rest),
     };
