@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "core/error.h"
+#include "daemon/db/db.h"
 #include "tests/sim/script.h"
 
 #pragma GCC diagnostic ignored "-Wmissing-field-initializers" /* a step names only what its verb needs */
@@ -63,6 +64,11 @@ static int attach_side(struct app *a)
 
     snprintf(sql, sizeof sql, "ATTACH '%s/side.db' AS side", nodes[a->node].dir);
     return sql_run(a->db, sql);
+}
+
+static int side_is_good(struct app *a)
+{
+    return catalog_find(nodes[a->node].node->catalog, "side")->db->state == DB_IS_GOOD ? SQLITE_OK : SQLITE_ERROR;
 }
 
 static int ask_tokens(struct app *a)
@@ -269,10 +275,11 @@ const struct script scripts[] = {
       UNTIL("client 1.0 sends INIT"), {PAUSE, L}, {PASS, 0, 100}, {KILL, L}, {PASS, 0, 100},
       {MEND}, {RESET, 1, 2}, {PASS, 0, 3000}, {RESUME, A}, {EXPECT, A, ANY_RESULT}}},
     {"lock-after-remake",
-     {DO(A, side_make, SQLITE_OK), DO(C, attach_side, SQLITE_OK), STRAND_3, DO(A, side_drop, SQLITE_OK), SIDE(L),
-      SQL(C, "BEGIN IMMEDIATE; ROLLBACK", ANY_RESULT), {PASS, 0, 200}}},
+     {DO(A, side_make, SQLITE_OK), DO(C, attach_side, SQLITE_OK), STRAND_3, GO(A, side_drop), UNTIL("side version 1"),
+      {PASS, 0, 20}, SIDE(L), SQL(C, "BEGIN IMMEDIATE; ROLLBACK", ANY_RESULT), {PASS, 0, 200}}},
     {"resync-beside-dropped",
-     {SIDE(A), SIDE(A), SIDE(A), STRAND_3, DO(A, side_drop, SQLITE_OK), SIDE(L), {PASS, 0, 200}, {RESYNC, 1}, {PASS, 0, 3000}, SIDE(L)}},
+     {SIDE(A), SIDE(A), SIDE(A), STRAND_3, DO(A, side_drop, SQLITE_OK), SIDE(L),
+      {PASS, 0, 200}, {RESYNC, 1}, {PASS, 0, 300}, DO(L, side_is_good, SQLITE_OK)}},
     {"resync-meets-remade",
      {SIDE(A), {PASS, 0, 200}, {DEAFEN, 3, 5000}, {DELAY, 3, 1500}, {RESYNC, 3}, GO(A, side_drop),
       UNTIL("side version 2"), {PASS, 0, 100}, SIDE(L), SIDE(L), {PASS, 0, 3000}}},
