@@ -295,6 +295,8 @@ static void client_main(void *arg)
             probes[a->node] = false;
             app_open(a);
             write_nothing(a);
+        } else if (lives_run_errand(a)) {
+            continue;
         } else if (rush[a->node] > 0) {
             rush[a->node]--;
             app_open(a);
