@@ -46,7 +46,8 @@ struct book
     uint64_t needs_bytes; /* for a copy, as far as known; 0: not known */
     int64_t retry_us;     /* no copy before this uptime */
 
-    bool was_cut;          /* by this process, so earlier moments are not wanted */
+    bool was_cut;          /* by this process */
+    uint64_t cut_share;    /* the history's share of the disk then */
     uint32_t asked_serial; /* the other nodes were asked for the gaps up to this one */
     uint32_t missing_serial; /* the last of them that they could not fill */
     int64_t missing_us;      /* where that one ends; 0: there is none */

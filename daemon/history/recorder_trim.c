@@ -40,8 +40,8 @@ static bool is_break(const struct track_file *f, uint32_t serial)
 
 /* The gap between two segments, either of which may be NULL. One that an earlier release has left, or a reset of
  * the log, has no free serials and promises nothing. */
-static struct gap gap_between(const struct book *b, const struct track *t, const struct track_file *s,
-                              const struct track_file *next)
+static struct gap gap_between(const struct track *t, const struct track_file *s, const struct track_file *next,
+                              bool wants_beginning)
 {
     bool is_same = s != NULL && next != NULL && s->life == next->life && !track_is_birth(next);
     bool is_noted = s != NULL && track_note_of(t, s, TRACK_GAP) != NULL;
@@ -53,7 +53,7 @@ static struct gap gap_between(const struct book *b, const struct track *t, const
     if (is_noted) {
         return (struct gap){.serial = s->serial + 1, .life = s->life, .before = *s, .is_promised = true};
     }
-    if (!is_same && next != NULL && track_begins_run(next) && !track_is_birth(next) && !b->was_cut) {
+    if (!is_same && next != NULL && track_begins_run(next) && !track_is_birth(next) && wants_beginning) {
         return (struct gap){.serial = next->serial, .floor = s != NULL ? s->serial : 0, .life = next->life,
                             .after = *next, .is_break = true};
     }
@@ -62,6 +62,7 @@ static struct gap gap_between(const struct book *b, const struct track *t, const
 
 static struct gap find_gap(const struct recorder *r, const struct book *b, const struct track *t, uint32_t after)
 {
+    bool wants_beginning = !b->was_cut || r->policy.share_bytes / 2 > b->cut_share; /* or it would go again */
     const struct track_file *s = NULL;
 
     for (size_t i = 0; i <= t->n; i++) {
@@ -71,7 +72,7 @@ static struct gap find_gap(const struct recorder *r, const struct book *b, const
         if (next != NULL && !track_is_segment(next)) {
             continue;
         }
-        g = gap_between(b, t, s, next);
+        g = gap_between(t, s, next, wants_beginning);
         if (g.serial > after && g.life != LIFE_UNKNOWN && (g.after.serial == 0 || g.after.time_us > horizon_us(r))) {
             return g;
         }
@@ -174,6 +175,7 @@ void book_cut(struct recorder *r, struct book *b, uint32_t serial)
     const struct track_file *first = track_segment_from(&t, serial);
 
     b->was_cut |= b->base_us != 0;
+    b->cut_share = r->policy.share_bytes;
     if (r->mend.book == b && serial > r->mend.segment.serial) {
         r->mend.book = NULL;
     }
