@@ -214,7 +214,7 @@ static void open_run(struct job *job)
         j->rc = db_open_finished(j->db, j);
     }
     if (j->rc == FLO_BUSY && j->unfinished == NULL && j->awaits_sync &&
-        replica_created(n->settings.dir, j->db->name, n->identity) == j->db->created) {
+        life_matches(replica_life(n->settings.dir, j->db->name, n->identity), db_life(j->db))) {
         j->identity = replica_sync_held(n->settings.dir, j->db->name);
     }
 }
