@@ -85,7 +85,7 @@ struct transport_hooks
     void (*reached)(void *data, uint32_t id, const char *address);
     /* It has answered, also to a call back, at this IP address of a name; "": it was no name. May be NULL. */
     void (*resolved)(void *data, uint32_t id, const char *ip);
-    /* A call back has found the caller there. has_moved: at its own log's address only, and it is let in. May be NULL. */
+    /* A call back has found the caller there. has_moved: it is let in at an address from its own log. May be NULL. */
     void (*found)(void *data, uint32_t id, const char *address, bool has_moved);
     /* That node does not accept this directory (FLO_IDENTITY). Or it has called back, and reached another
      * daemon with this identity (FLO_DUPLICATE), or none (FLO_NOTFOUND). Or its release is too old

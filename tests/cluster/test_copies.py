@@ -197,7 +197,7 @@ class TestWithDaemon(OwnCluster):
         stop(one)
         one = self.node_in(one.dir, one, one.port, ports)
         start(one, moved)
-        wait_for("the log to have the address", lambda: addresses_known_to(moved) == addresses_known_to(one) == ports, 30)
+        wait_for("the new address", lambda: addresses_known_to(moved) == addresses_known_to(one) == ports, 30)
         insert(moved, 2)
         one.kill()
         moved.kill()  # as the leader, it would send its address

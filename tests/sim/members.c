@@ -109,6 +109,7 @@ void members_change(enum member_verb verb, int i, bool standby)
 
 void members_wipe(int i)
 {
+    sim.counters[COUNT_member_wiped] += nodes[i].daemon != NULL && members_formed(nodes[i].node->members);
     node_power_loss(i);
     snprintf(nodes[i].dir, sizeof nodes[i].dir, "%s/%d-%u", sim.dir, i + 1, nodes[i].boot);
     if (mkdir(nodes[i].dir, 0700) != 0) {
@@ -197,14 +198,6 @@ static bool draw_change(int away, struct drawn_change *c)
     return c->node != leader && __builtin_popcount(voters) >= 2 && is_majority(~bit(away), voters);
 }
 
-static void wipe_if_used(int i)
-{
-    if (raft_last_index(&nodes[i].node->raft) > 0) {
-        count(member_wiped);
-        members_wipe(i);
-    }
-}
-
 /* So that the absent node knows none of the voters that will be left. */
 static void replace_followers(int away)
 {
@@ -214,7 +207,7 @@ static void replace_followers(int away)
     for (int i = 0; i < (int)sim.n; i++) {
         for (int k = 0; k < (int)sim.n && (old & bit(i)) != 0; k++) {
             if (k != away && voters_role(nodes[some_leader()].node, (uint32_t)k + 1) < 0) {
-                wipe_if_used(k);
+                members_wipe(k);
                 members_change(MEMBER_ADD, k, false);
                 members_change(MEMBER_REMOVE, i, false);
                 break;
@@ -233,7 +226,7 @@ static struct drawn_change next_change(int away)
         }
     }
     if (c.verb == MEMBER_ADD) {
-        wipe_if_used(c.node);
+        members_wipe(c.node);
     }
     sim.counters[COUNT_member_added] += c.verb == MEMBER_ADD;
     sim.counters[COUNT_member_promoted] += c.verb == MEMBER_PROMOTE;
