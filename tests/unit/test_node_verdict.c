@@ -13,9 +13,9 @@
 enum fault {
     /* These make it unready. */
     DISK_HANGS, LAME_DUCK, NO_STANDING, NO_LEADER, REPLAYS, LEADER_UNREADY, LEFT_BEHIND, OPENING, OUTDATED,
-    UNUSABLE_REPLICA, LACKS_PAGES,
+    UNUSABLE_REPLICA, LACKS_PAGES, RETURNS,
     /* These make it degraded, too. */
-    NOT_LIVE, DISK_LOW, NO_ROOM, SICK_REPLICA, SICK_MEMBER,
+    NOT_LIVE, DISK_LOW, NO_ROOM, SICK_REPLICA, SICK_MEMBER, HISTORY_GAP,
     /* This only makes it unwell. */
     ARCHIVE_FAILS,
     /* These two make it degraded together. */
@@ -48,6 +48,12 @@ static void judge(unsigned faults)
     s.summary.behind = HAS(OUTDATED);
     s.summary.unready = HAS(UNUSABLE_REPLICA);
     s.lack.n_databases = HAS(LACKS_PAGES);
+    s.history = (struct history_status){.is_returning = HAS(RETURNS)};
+    if (HAS(HISTORY_GAP)) { /* each kind with and without the faults that leave the node healthy */
+        s.history.n_filling = faults % 3 == 0;
+        s.history.n_missing = faults % 3 == 1;
+        s.history.error[0] = faults % 3 == 2 ? 'x' : '\0';
+    }
     s.live = !HAS(NOT_LIVE);
     s.disk_low = HAS(DISK_LOW);
     s.no_room = HAS(NO_ROOM);
