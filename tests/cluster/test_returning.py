@@ -47,7 +47,9 @@ class TestReach(harness.ClusterTest):
 
 
 class TestAsAnotherDies(faultproxy.PartitionTest):
-    DATABASES, WRITERS, SMALL_COMMITS, MEGABYTES, ROUND_TRIP_MS = 300, 4, 20_000, 30, 20
+    """At this delay the proxy carries about 12 MB a second, so more megabytes would only measure that."""
+
+    DATABASES, WRITERS, SMALL_COMMITS, MEGABYTES, ROUND_TRIP_MS = 300, 4, 20_000, 5, 20
 
     def write_to_all(self, node, sql):
         with harness.Client() as c:
