@@ -488,6 +488,18 @@ static void line_up(struct recorder *r, struct book *b, const struct segment_fra
     b->is_reset |= is_reset(rec);
 }
 
+/* A history that was just turned on finds old entries in raft's log, but not their parcels. It has promised none. */
+static bool is_before_history(const struct recorder *r, const struct log_entry *e, const struct record *rec)
+{
+    char path[PARCEL_PATH_BYTES];
+
+    if (!r->is_new || !e->is_replayed || rec->parcel_bytes == 0) {
+        return false;
+    }
+    parcel_path(r->dir, rec->db, rec->commit_id, path);
+    return access(path, F_OK) != 0;
+}
+
 void recorder_entry(struct recorder *r, const struct log_entry *e, const void *bytes, size_t n)
 {
     struct segment_frame f = {.index = e->index, .time_us = e->time_us};
@@ -511,6 +523,10 @@ void recorder_entry(struct recorder *r, const struct log_entry *e, const void *b
     }
     if (f.first.kind == RECORD_TRANSACTION) {
         line_up(r, b, &f);
+    }
+    if (is_before_history(r, e, &f.first)) {
+        book_break(r, b);
+        b->is_reset = true;
     }
     if (f.first.fragment == 0) {
         book_check_time(r, b, e);
@@ -681,6 +697,7 @@ bool recorder_look(struct recorder *r)
         recorder_close(r);
     }
     r->folder = 0;
+    r->is_new = access(path, F_OK) != 0;
     for (size_t i = 0; i < sizeof folders / sizeof *folders; i++) {
         snprintf(path, sizeof path, "%s/%s", r->dir, folders[i]);
         if ((mkdir(path, modes[i]) != 0 && errno != EEXIST) || chmod(path, modes[i]) != 0 ||

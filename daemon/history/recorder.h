@@ -98,6 +98,7 @@ struct recorder
     struct book *dirty;     /* have changed since the last flush */
     uint64_t bytes;         /* of all files */
     ino_t folder;           /* of the tracks; 0: not made yet */
+    bool is_new;            /* this process has made it */
     unsigned roll_call;
     struct awaited_parcel parcels[RECORDER_PARCELS_MAX];
     unsigned n_parcels;

@@ -40,7 +40,7 @@ struct book
 
     bool has_run;  /* the last run reaches the tip, so entries are written */
     bool has_base; /* and it has one */
-    bool is_reset; /* no track has the transaction that led to the tip */
+    bool is_reset; /* no track needs to have the transaction that led to the tip */
     bool lacks_room; /* for a copy, as of the last round */
     bool is_distrusted;
     uint64_t needs_bytes; /* for a copy, as far as known; 0: not known */

@@ -11,7 +11,7 @@
  *   raft_guard_requests.c  the end of proposals
  *   raft_guard_send.c      what goes out (G5)
  *   raft_guard_snapshot.c  snapshots: held, gated (G1)
- *   raft_guard_votes.c     promotions and demotions that not all have heard of (G30, G31)
+ *   raft_guard_votes.c     promotions and demotions that not all have heard of (G29, G30)
  *
  * Functions named as those of struct raft_io (guard_send) stand in for them;
  * all of it runs on the loop's thread. */

@@ -1,9 +1,9 @@
-/* G30: raft lets a node vote only if its own configuration says so, and a node without a vote never forgets
+/* G29: raft lets a node vote only if its own configuration says so, and a node without a vote never forgets
  * its leader. If the leader dies before a node has heard of its promotion, the others need that vote and never get
  * it. But only the candidate's configuration decides whose votes count (raft dissertation, section 4.1). So every node
  * in its own configuration votes. One that is not may be an empty directory under an old number.
  *
- * G31: if the leader dies when only the demoted node has its demotion, the others still need that node's vote. It
+ * G30: if the leader dies when only the demoted node has its demotion, the others still need that node's vote. It
  * refuses them because its log is longer, and does not stand itself. So a voter stores the entry that takes its vote
  * only once that is committed, for which it is not needed.
  *

@@ -46,8 +46,9 @@ class TestGaps(BackupTest):
         site.words_at("app", "now", node)
         node.kill(signal.SIGTERM)
         missed = site.add("app", "missed")
+        last = site.add("app", "missed too")  # the others may keep the state after this one
         for other in others:
-            site.words_at("app", missed, other)
+            site.words_at("app", last, other)
         for other in others:
             shutil.move(track(other, "app").parent, self.base / f"lost-{other.id}")
         self.outrun_log(site, node)

@@ -347,7 +347,7 @@ class TestMainJob(DurableTest):
         self.rows += len(sizes)
 
     def test_the_shell_writes_while_nodes_restart_and_resync(self):
-        sizes = *[SMALL] * 40, PARCEL, *[100_000] * 10, 2_000_000
+        sizes = *[SMALL] * 40, PARCEL, *[100_000] * 10, *[2_000_000] * 6  # more than the log keeps
         for node in self.three, self.two, self.three:
             node.kill()
             self.shell(self.one, *sizes)

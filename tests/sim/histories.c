@@ -64,7 +64,7 @@ static bool *buildable(unsigned i)
 static bool is_at_work(bool or_missing)
 {
     for (unsigned i = 0; i < sim.n; i++) {
-        const struct history *h = nodes[i].destroyed ? NULL : nodes[i].node->history;
+        const struct history *h = node_is_gone(i) ? NULL : nodes[i].node->history;
 
         if (h != NULL && (h->is_returning || h->status.n_filling + h->status.n_without > 0 ||
                           (or_missing && h->status.n_missing > 0))) {
@@ -92,7 +92,7 @@ void histories_check(void)
 
     wait_for_recorders();
     for (unsigned i = 0; i < sim.n; i++) {
-        has[i] = nodes[i].destroyed ? NULL : buildable(i);
+        has[i] = node_is_gone(i) ? NULL : buildable(i);
     }
     for (uint64_t txid = 1; txid <= check_newest_txid(); txid++) {
         bool is_kept = false;

@@ -264,7 +264,9 @@ static void a_new_run_is_entered_only_at_the_same_position(void **state)
         past_live(past, 60, SECOND_US);
         node_play(&node, 0, 30, false);
         OK(open_at(&v, 0));
+        node.recorder.policy.most_bytes = 0; /* so that no run begins here */
         node_show(&node, 39);
+        node.recorder.policy.most_bytes = node.recorder.policy.share_bytes;
         node_show(&node, last);
         OK(recorder_begin_copy(&node.recorder, PAST_DB, &txid)); /* and it never ends */
         node_play(&node, last + 1, 60, false);
