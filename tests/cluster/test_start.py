@@ -24,7 +24,8 @@ CANTOPEN = 14
 STAGES = (r"leader unknown: waiting for a majority of members",
           r"replaying the log: \d+ applied",
           r"database app: (opening|suspect)",
-          r"leader \d+ is not ready yet")
+          r"leader \d+ is not ready yet",
+          r"catching up: its history is being completed")
 
 
 class StartTest(unittest.TestCase):
