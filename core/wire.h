@@ -485,13 +485,17 @@ enum wire_relay_step {
 
 /* A piece of at most `most` bytes of the receiver's history. Up to `bytes`, the fields are a struct excerpt_query
  * (history/excerpt.h). The others are 0 for the first piece, and then name the rest of what the answer has named.
- * Answer: EXCERPT_IS; FLO_NOTFOUND, or FLO_BUSY: ask again. Since version 16. */
+ * Answer: EXCERPT_IS, with excerpt_find's code; FLO_BUSY: ask again; FLO_VERSION: it keeps no history. Since version 16. */
 #define WIRE_EXCERPT_PLACE(F) F(u32, serial) F(u8, kind) F(u64, time_us) F(u64, number) F(u64, at) F(u64, end)
 #define WIRE_EXCERPT(F) \
     F(str, db) F(u64, life) F(u64, index) F(u8, wanted) F(u64, txid) F(u64, checksum) F(u64, to_txid) \
     F(u64, commit_id) F(u64, bytes) F(u32, most) WIRE_EXCERPT_PLACE(F)
 #define WIRE_EXCERPT_IS(F) F(u32, code) WIRE_EXCERPT_PLACE(F) F(blob, piece)
 #define WIRE_EXCERPT_VERSION 16
+
+/* Whether the sender's history is off, or has no room for a database; on a new link and when that changes. No answer.
+ * Since version 16. */
+#define WIRE_HISTORY(F) F(u8, is_partial)
 
 /* ---- Guest -> leader ------------------------------------------------------ */
 /* A guest link (daemon/leader/client_links.h) begins with WELCOME or RESULT FLO_NOTLEADER,
@@ -583,6 +587,7 @@ enum wire_relay_step {
     M(READ_IN_TERM, read_in_term, 76)         \
     M(ENDINGS, endings, 77)                   \
     M(EXCERPT, excerpt, 94)                   \
+    M(HISTORY, history, 96)                   \
     M(EXCERPT_IS, excerpt_is, 95)             \
     M(PROPOSE_PART, propose_part, 78)         \
     M(ALL_JOIN, all_join, 79)                 \

@@ -310,6 +310,9 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
         case MSG_CHANGES:
             pull_for_member(n, from, m);
             break;
+        case MSG_HISTORY:
+            peers_find(n->peers, from)->has_partial_history = m->history.is_partial != 0;
+            break;
         case MSG_EXCERPT:
             mender_serve(n->history, from, m);
             break;
@@ -363,7 +366,7 @@ static void peer_up(struct node *n, uint32_t id)
     programs_greet(n);
     health_greet(n->health, id);
     archiver_greet(&n->history->archiver, id);
-    history_ask_again(n->history);
+    history_greet(n->history, id);
     changed(n);
 }
 

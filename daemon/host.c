@@ -350,7 +350,7 @@ static void before_snapshot(void *data)
 {
     struct node *n = data;
 
-    history_hurry(n->history);
+    history_sync(n->history);
     upkeep_before_snapshot(n->upkeep);
 }
 

@@ -135,7 +135,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/history/copier.c daemon/history/copier.h \
     daemon/history/history.c daemon/history/history.h daemon/history/memo.c daemon/history/memo.h \
     daemon/history/dropped.c daemon/history/dropped.h \
-    daemon/history/mender.c daemon/history/mender.h daemon/history/recorder_mend.c \
+    daemon/history/mender.c daemon/history/mender.h daemon/history/recorder_drops.c daemon/history/recorder_mend.c \
     daemon/history/moments.c daemon/history/moments.h \
     daemon/history/recorder.c daemon/history/recorder.h daemon/history/recorder_impl.h \
     daemon/history/recorder_clock.c daemon/history/recorder_copy.c daemon/history/recorder_trim.c \

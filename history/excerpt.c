@@ -52,7 +52,7 @@ int excerpt_find(const char *dir, const struct excerpt_query *q, struct excerpt 
     }
     track_close(&all);
     if (rc != FLO_OK || out->file.serial == 0) {
-        return rc != FLO_OK ? rc : FLO_NOTFOUND;
+        return rc != FLO_OK ? rc : q->kind == TRACK_LOG ? FLO_STALE : FLO_NOTFOUND;
     }
     return q->kind == TRACK_LOG ? find_frames(dir, q, out) : FLO_OK;
 }

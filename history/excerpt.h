@@ -12,7 +12,8 @@ struct excerpt_query
 
     /* TRACK_LOG: the frames behind `from`, up to to_txid or to the end of their segment.
      * TRACK_COPY: the oldest base from from.txid on and before to_txid. A birth has no bytes.
-     * TRACK_PARCEL: the one with this commit id and size. */
+     * TRACK_PARCEL: the one with this commit id and size.
+     * TRACK_DROP: no excerpt, but the list of drops after the name db (daemon/history/recorder.h). */
     enum track_kind kind;
     struct position from;
     uint64_t to_txid;
@@ -25,7 +26,7 @@ struct excerpt
     uint64_t at, end;       /* the offsets of what is still to be read */
 };
 
-/* FLO_NOTFOUND: the track in this node's directory does not have it. FLO_IO. */
+/* FLO_NOTFOUND: the track in this node's directory does not have it. FLO_STALE: nor any frames before it. FLO_IO. */
 int excerpt_find(const char *dir, const struct excerpt_query *q, struct excerpt *out);
 
 /* The n bytes at x->at. FLO_NOTFOUND, FLO_CORRUPT, FLO_IO. */

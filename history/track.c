@@ -23,7 +23,7 @@
 _Static_assert(1 + DB_NAME_MAX <= NAME_MAX, "every database has a folder");
 
 static const char *const endings[] = {"start", "log", "ltx", "hashes",
-                                      "digest", "parcel", "life", "jump", "wait", "gap", "join"};
+                                      "digest", "parcel", "life", "jump", "wait", "gap", "join", "drop"};
 
 /* ---- Names --------------------------------------------------------------------------------- */
 
@@ -109,7 +109,7 @@ static bool parse_file(const char *name, struct track_file *f)
     f->serial = (uint32_t)strtoul(name, &end, 16);
     f->time_us = (int64_t)(strtoull(end + (*end != '\0'), &end, 16) & INT64_MAX);
     f->number = strtoull(end + (*end != '\0'), &end, 16);
-    for (f->kind = TRACK_START; f->kind <= TRACK_JOIN; f->kind++) {
+    for (f->kind = TRACK_START; f->kind <= TRACK_DROP; f->kind++) {
         name_file(f, same);
         if (strcmp(same, name) == 0) {
             return f->serial != 0 && f->serial != UINT32_MAX;

@@ -11,7 +11,7 @@
  *   digest   of the segment with the same name (digest.h); ffbe68a ignores it
  *   parcel   a link to the parcel (core/parcel.h) with the commit id NUMBER, which that segment names
  *
- * and five kinds of *notes*, empty files about segment SERIAL that ffbe68a ignores:
+ * and six kinds of *notes*, empty files about segment SERIAL that ffbe68a ignores:
  *
  *   life     the run is of the database that entry NUMBER of raft's log created. A name has a new
  *            *life* each time that it is created
@@ -19,11 +19,12 @@
  *   wait     a parcel was still awaited when it ended; 4b5889e5 ignores this note, too
  *   gap      it cannot be replayed to its end: a parcel never came, or a file is damaged
  *   join     it goes on from the segment before it after all, because the gap was filled; acb853cb ignores this note
+ *   drop     it has only the entry that ended its life; acb853cb ignores this note, too
  *
  * If that name is longer than NAME_MAX, the folder is a tilde and the file, with the byte 0x1f for a
  * slash. Releases up to 4b5889e5 ignore such a folder.
  *
- * A start that follows a gap leaves serials free, for the segments that other nodes may supply.
+ * A start leaves serials free before it, for the segments that other nodes may supply.
  *
  * A *run* is a start and the logs and joined starts that follow it. A *base* is what a database can be built on: a
  * whole copy, or a start at txid 0. A run gives every moment from its first base on. Files with a
@@ -56,7 +57,8 @@ enum track_kind {
     TRACK_JUMP,
     TRACK_WAIT,
     TRACK_GAP,
-    TRACK_JOIN
+    TRACK_JOIN,
+    TRACK_DROP
 };
 
 struct track_file

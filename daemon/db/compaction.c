@@ -311,7 +311,7 @@ void upkeep_syncs_free(struct upkeep *u)
 
 void upkeep_sync_step(struct upkeep *u)
 {
-    bool done = true;
+    bool done = now(u->node) >= u->node->history_awaited_until;
 
     if (!u->snapshot_waiting || u->node->closing) {
         return;

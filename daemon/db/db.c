@@ -298,7 +298,9 @@ static void open_done(struct job *job)
     snprintf(db->open_error, sizeof db->open_error, "%s",
              rc == FLO_OK || rc == FLO_BUSY || rc == FLO_EXISTS ? "" : db->replica.errmsg);
     db_done(db, db->owner == DB_FOR_REOPEN ? DB_FOR_REOPEN : DB_FOR_OPEN);
-    db_held_synced(db, j->identity);
+    if (!db->node->closing) { /* else raft's log may be gone */
+        db_held_synced(db, j->identity);
+    }
     free(j);
     if (db->dropped || db->node->closing) {
         return;

@@ -23,6 +23,7 @@
 #define DAY_US (24 * HOUR_US)
 #define SAVE_US (30 * SECOND_US) /* of the memo */
 #define ASK_AGAIN_MS 60000
+#define SYNC_MS 10000 /* for a recorder that is busy; then a long log is the greater risk */
 #define NICE 10
 
 enum item_kind { ITEM_ENTRY, ITEM_CLOCK, ITEM_CALL, ITEM_SHOW, ITEM_CALLED, ITEM_DISTRUST };
@@ -197,6 +198,9 @@ static void round_run(struct job *job)
     }
     take_items(r, &round->items);
     round->lost_tracks |= !recorder_flush(r, round->lists_changes ? &round->changed : NULL);
+    if (round->syncs) {
+        recorder_sync(r);
+    }
     if (round->asks_again) {
         recorder_ask_again(r);
     }
@@ -252,6 +256,10 @@ static void round_done(struct job *job)
     if (round->saves_memo) {
         h->saved_us = 0;
     }
+    if (round->syncs && !h->wants_sync) {
+        h->node->history_awaited_until = 0;
+        node_tick_soon(h->node);
+    }
     archiver_tell(&h->archiver, round);
     round->queued_us = 0;
     buf_close(&round->items);
@@ -259,7 +267,7 @@ static void round_done(struct job *job)
     if (round->plan.copy[0] != '\0' && !h->is_closing) {
         copier_begin(&h->copier, round->plan.copy);
     }
-    if (round->plan.mend[0] != '\0' && !h->is_closing) {
+    if (!h->is_closing) {
         mender_begin(&h->mender, round->plan.mend);
     }
     moments_tick(&h->moments);
@@ -268,7 +276,7 @@ static void round_done(struct job *job)
 
 static bool knows_gaps(const struct history *h)
 {
-    return h->node->replayed && !(h->has_skipped && (h->needs_roll_call || h->is_calling));
+    return h->node->replayed && !(h->has_skipped && (h->needs_roll_call || h->is_calling || h->mender.unlisted != 0));
 }
 
 static bool asks_again(const struct history *h)
@@ -295,11 +303,12 @@ static void begin_round(struct history *h)
     round->index = h->node->replayed ? raft_last_applied(&h->node->raft) : 0;
     round->is_returning = h->is_returning;
     round->knows_gaps = knows_gaps(h);
+    round->syncs = h->wants_sync;
     round->asks_again = asks_again(h);
     h->ask_at = round->asks_again ? uv_now(h->node->loop) + ASK_AGAIN_MS : h->ask_at;
     buf_init(&round->changed, SIZE_MAX);
     buf_init(&h->queue, QUEUE_MAX);
-    h->has_parcel = h->is_urgent = h->wants_flush = false;
+    h->has_parcel = h->is_urgent = h->wants_flush = h->wants_sync = false;
     h->flushed_bytes = 0;
     h->round_at = uv_now(h->node->loop);
     h->n_begun++;
@@ -378,6 +387,7 @@ static void call_some(struct history *h)
     }
     if (h->called.is_over && !h->needs_roll_call) {
         h->is_calling = false;
+        h->mender.unlisted = UINT32_MAX;
         put(h, (struct item){.kind = ITEM_CALLED}, "", 1);
     }
     h->is_urgent = true;
@@ -445,6 +455,15 @@ void history_hurry(struct history *h)
     step(h);
 }
 
+void history_sync(struct history *h)
+{
+    if (h->is_on && h->is_running) {
+        h->node->history_awaited_until = uv_now(h->node->loop) + SYNC_MS;
+        h->wants_sync = true;
+    }
+    history_hurry(h);
+}
+
 void history_entry(struct history *h, const struct entry_facts *facts, const void *entry, size_t n)
 {
     struct log_entry e = {facts->index, facts->life, entry_time_us(entry, n), 0, false};
@@ -472,9 +491,19 @@ void history_entry(struct history *h, const struct entry_facts *facts, const voi
     }
 }
 
-void history_ask_again(struct history *h)
+static void tell_member(const struct history *h, const struct peer *p)
 {
+    if (p->version >= WIRE_EXCERPT_VERSION) { /* without a link, it is told on the next */
+        (void)peers_send(h->node->peers, p->id, &(struct wire_msg){.type = MSG_HISTORY, .history = {h->is_partial}});
+    }
+}
+
+void history_greet(struct history *h, uint32_t id)
+{
+    tell_member(h, peers_find(h->node->peers, id));
     h->ask_at = 0;
+    h->mender.unlisted = UINT32_MAX;
+    h->is_urgent = h->is_running;
     memset(h->mender.silent_until, 0, sizeof h->mender.silent_until);
 }
 
@@ -535,6 +564,12 @@ void history_tick(struct history *h)
         h->is_on = !h->is_on;
         history_roll_call(h);
     }
+    if (h->is_partial != (!h->is_on || h->status.n_too_large > 0)) {
+        h->is_partial = !h->is_partial;
+        for (unsigned i = 0; i < n->peers->n; i++) {
+            tell_member(h, &n->peers->list[i]);
+        }
+    }
     if (!h->is_running && (h->memo.cluster == 0 || start_worker(h) != FLO_OK)) {
         return;
     }
@@ -565,6 +600,23 @@ static void name_databases(char notice[STATUS_ERROR_BYTES], const char *first, u
     snprintf(notice, STATUS_ERROR_BYTES, n > 1 ? "%s and %llu more" : "%s", first, (unsigned long long)n - 1);
 }
 
+static void count_keepers(const struct history *h, struct node_status *s)
+{
+    const struct raft_configuration *c = &h->node->raft.configuration;
+    unsigned n_voters = 0, n_keepers = 0;
+
+    for (unsigned i = 0; h->node->raft_started && i < c->n; i++) {
+        const struct peer *p = peers_find(h->node->peers, (uint32_t)c->servers[i].id);
+
+        n_voters += c->servers[i].role == RAFT_VOTER;
+        n_keepers += c->servers[i].role == RAFT_VOTER && !(p != NULL ? p->has_partial_history : h->is_partial);
+    }
+    s->history.is_in_minority = n_voters > 0 && n_keepers <= n_voters / 2;
+    if (s->history.is_in_minority) {
+        snprintf(s->notices[NOTICE_HISTORY_MINORITY], STATUS_ERROR_BYTES, "%u of %u", n_keepers, n_voters);
+    }
+}
+
 void history_status(const struct history *h, struct node_status *s)
 {
     if (h->is_on) {
@@ -572,6 +624,7 @@ void history_status(const struct history *h, struct node_status *s)
         s->history.is_on = true;
         s->history.is_returning = h->is_returning;
         s->history.window_us = wish_of(h).window_us;
+        count_keepers(h, s);
         name_databases(s->notices[NOTICE_HISTORY_FILLING], h->status.filling, h->status.n_filling);
         name_databases(s->notices[NOTICE_HISTORY_MISSING], h->status.missing, h->status.n_missing);
     }

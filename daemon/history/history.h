@@ -41,7 +41,7 @@ struct round
     bool saves_memo; /* and afterwards: that has failed */
     bool lists_changes, lost_tracks;
     uint64_t index;    /* of raft's log; all entries up to it are in this round or an earlier one */
-    bool is_returning, asks_again;
+    bool is_returning, asks_again, syncs;
     bool knows_gaps; /* it finds all that this node has missed before it started */
     struct recorder_plan plan;
     struct history_status status;
@@ -68,7 +68,7 @@ struct history
     struct round round;
     uint64_t n_begun, n_done; /* rounds */
     uint64_t round_at;        /* uv_now() when the last one began */
-    bool is_urgent, wants_flush;
+    bool is_urgent, wants_flush, wants_sync;
     int64_t queued_us; /* the uptime of the oldest change since the last full round; 0: none */
     int64_t due_us; /* the uptime of the next round, if there are no entries */
 
@@ -78,6 +78,7 @@ struct history
     uint64_t written_index; /* of the last round */
     bool is_returning;      /* it has not yet asked for all that it missed before it started */
     bool has_skipped;       /* a manifest has moved the databases since then */
+    bool is_partial;        /* as the members were told in HISTORY */
     uint64_t ask_at;        /* uv_now() at which missing transactions are asked for again */
 
     struct history_status status;
@@ -119,7 +120,10 @@ void history_entry(struct history *h, const struct entry_facts *facts, const voi
 /* The memo has news of the archive. */
 void history_save_memo(struct history *h);
 
-/* Raft is about to forget entries; a manifest has moved the databases. */
+/* Raft is about to forget entries. Its manifest waits until they are synced here, because all nodes may stop at once. */
+void history_sync(struct history *h);
+
+/* A round is to begin at once; a manifest has moved the databases. */
 void history_hurry(struct history *h);
 void history_roll_call(struct history *h);
 
@@ -127,8 +131,8 @@ void history_roll_call(struct history *h);
  * result. */
 uint64_t history_flush(struct history *h);
 
-/* A member has connected, and may have what no other had. */
-void history_ask_again(struct history *h);
+/* A member has connected. It may have what no other had. */
+void history_greet(struct history *h, uint32_t id);
 
 /* As recorder_distrust. */
 void history_distrust(struct history *h, const char *db, uint32_t serial);

@@ -35,7 +35,12 @@ static void run(struct job *job)
     if (m->task == JOB_BEGIN) {
         m->step = recorder_begin_mend(r, m->query.db);
     } else if (m->task == JOB_NOTHING) {
-        m->step = recorder_mend_without(r, m->may_come);
+        m->step = recorder_mend_without(r, m->absence);
+    } else if (m->task == JOB_DROPS) {
+        bool is_sound = recorder_take_drops(r, cursor_of(m->piece.data, m->piece.len), m->query.index, m->query.db);
+
+        m->step = is_sound && m->piece.len > 0 ? MEND_MORE : MEND_REFUSED;
+        return;
     } else {
         m->step = recorder_mend_with(r, &m->excerpt, m->task == JOB_FIRST_PIECE,
                                      (struct wire_blob){m->piece.data, (uint32_t)m->piece.len});
@@ -43,9 +48,15 @@ static void run(struct job *job)
     m->query = r->mend.query;
 }
 
-static void ask_next_member(struct mender *m, bool may_come)
+static void ask_next_member(struct mender *m, enum absence why)
 {
-    m->may_come |= may_come;
+    if (m->query.kind == TRACK_DROP) {
+        m->unlisted &= ~(1u << m->peer);
+        m->state = MENDER_IDLE;
+        history_hurry(m->history);
+        return;
+    }
+    m->absence = why > m->absence ? why : m->absence;
     m->peer++;
     m->n_asked++;
     m->excerpt = (struct excerpt){0};
@@ -57,18 +68,18 @@ static void done(struct job *job)
 {
     struct mender *m = mender_of(job);
 
-    m->excerpt.at += m->piece.len;
+    m->excerpt.at += m->task != JOB_DROPS ? m->piece.len : 0;
     m->since = uv_now(m->history->node->loop);
     buf_close(&m->piece);
     if (m->step == MEND_OVER || m->history->is_closing) {
         m->state = MENDER_IDLE;
     } else if (m->step == MEND_REFUSED) {
-        ask_next_member(m, false);
+        ask_next_member(m, ABSENT_LOST);
     } else {
         if (m->step == MEND_ASK) { /* the member that has served last is asked first */
             m->excerpt = (struct excerpt){0};
             m->n_asked = 0;
-            m->may_come = false;
+            m->absence = ABSENT_UNASKED;
         }
         ask(m);
     }
@@ -99,7 +110,7 @@ static void on_answer(struct peer_request *r, const struct wire_msg *a, int rc)
     }
     buf_init(&m->piece, PIECE_MAX);
     if (rc != FLO_OK || buf_append(&m->piece, a->excerpt_is.piece.data, a->excerpt_is.piece.len) != FLO_OK) {
-        ask_next_member(m, rc != FLO_NOTFOUND);
+        ask_next_member(m, rc == FLO_VERSION ? ABSENT_UNASKED : absence_of(rc));
         return;
     }
     if (uv_now(m->history->node->loop) - m->sent_at > QUICK_MS) {
@@ -108,7 +119,7 @@ static void on_answer(struct peer_request *r, const struct wire_msg *a, int rc)
         m->piece_bytes *= 2;
     }
     m->excerpt = EXCERPT_OF(a->excerpt_is);
-    post(m, is_first ? JOB_FIRST_PIECE : JOB_PIECE);
+    post(m, m->query.kind == TRACK_DROP ? JOB_DROPS : is_first ? JOB_FIRST_PIECE : JOB_PIECE);
 }
 
 static void send_request(struct mender *m, uint32_t to)
@@ -135,16 +146,16 @@ static void ask(struct mender *m)
     struct node *n = m->history->node;
     const struct peer *p;
 
-    if (m->n_asked >= n->peers->n) {
+    if (m->n_asked >= n->peers->n && m->query.kind != TRACK_DROP) {
         post(m, JOB_NOTHING);
         return;
     }
     m->peer %= n->peers->n;
     p = &n->peers->list[m->peer];
     if (p->gone || (p->link != NULL && p->version < WIRE_EXCERPT_VERSION)) {
-        ask_next_member(m, false);
+        ask_next_member(m, ABSENT_UNASKED);
     } else if (p->link == NULL || uv_now(n->loop) < m->silent_until[m->peer]) {
-        ask_next_member(m, true);
+        ask_next_member(m, ABSENT_FOR_NOW);
     } else {
         send_request(m, p->id);
     }
@@ -152,7 +163,19 @@ static void ask(struct mender *m)
 
 void mender_begin(struct mender *m, const char *db)
 {
-    if (m->state == MENDER_IDLE && m->history->node->replayed && m->history->is_on) {
+    struct node *n = m->history->node;
+
+    if (m->state != MENDER_IDLE || !n->replayed) {
+        return;
+    }
+    m->unlisted &= m->history->is_on ? (uint32_t)((1ull << n->peers->n) - 1) : 0;
+    if (m->unlisted != 0) {
+        m->query = (struct excerpt_query){.index = m->history->written_index, .kind = TRACK_DROP};
+        m->excerpt = (struct excerpt){0};
+        m->peer = (unsigned)__builtin_ctz(m->unlisted);
+        m->since = uv_now(n->loop);
+        ask(m);
+    } else if (db[0] != '\0' && m->history->is_on) {
         snprintf(m->query.db, sizeof m->query.db, "%s", db);
         post(m, JOB_BEGIN);
     }
@@ -165,7 +188,7 @@ void mender_tick(struct mender *m)
     if ((m->state == MENDER_ASKING || m->state == MENDER_PAUSED) && uv_now(n->loop) - m->since > ANSWER_MS) {
         peers_forget(n->peers, &m->request);
         m->silent_until[m->peer] = uv_now(n->loop) + SILENT_MS;
-        ask_next_member(m, true);
+        ask_next_member(m, ABSENT_FOR_NOW);
     } else if (m->state == MENDER_PAUSED) {
         ask(m);
     }
@@ -200,6 +223,18 @@ static void serve_run(struct job *job)
     const struct recorder *r = &s->history->recorder;
     struct excerpt *x = &s->excerpt;
 
+    if (s->query.kind == TRACK_DROP) {
+        struct buf list;
+
+        buf_init(&list, s->n);
+        s->rc = recorder_list_drops(r, s->query.db, &list, s->n / 3);
+        s->n = (uint32_t)list.len;
+        if (list.len > 0) {
+            memcpy(s->piece, list.data, list.len);
+        }
+        buf_close(&list);
+        return;
+    }
     s->rc = x->file.serial == 0 ? excerpt_find(r->dir, &s->query, x) : FLO_OK;
     if (s->rc == FLO_NOTFOUND && s->query.kind == TRACK_PARCEL && r->n_parcels > 0) {
         s->rc = FLO_BUSY; /* it may be on its way here */
@@ -222,14 +257,16 @@ static void serve_done(struct job *job)
 
 static int check_request(struct history *h, const struct wire_msg *m)
 {
-    if (!db_name_valid(m->excerpt.db) || m->excerpt.most > PIECE_MAX || m->excerpt.kind > TRACK_PARCEL ||
+    bool lists = m->excerpt.wanted == TRACK_DROP;
+
+    if (!(lists || db_name_valid(m->excerpt.db)) || m->excerpt.most > PIECE_MAX || m->excerpt.kind > TRACK_PARCEL ||
         m->excerpt.at > m->excerpt.end) {
         return FLO_PROTOCOL;
     }
     if (!h->is_on || !h->is_running || h->is_closing) {
-        return h->is_closing ? FLO_SHUTDOWN : FLO_NOTFOUND;
+        return h->is_closing ? FLO_SHUTDOWN : FLO_VERSION;
     }
-    if (h->written_index < m->excerpt.index) {
+    if (h->written_index < m->excerpt.index || (lists && (h->needs_roll_call || h->is_calling))) {
         history_hurry(h);
         return FLO_BUSY;
     }

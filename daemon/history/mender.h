@@ -20,19 +20,20 @@ struct mender
     struct excerpt excerpt; /* of the member that is asked */
     struct peer_request request;
     unsigned peer, n_asked; /* that member's place among the peers; how many were asked before it */
-    bool may_come;          /* one of those could not answer */
+    enum absence absence;   /* by their answers */
+    uint32_t unlisted;      /* a bit for each place: that member is still to be asked for its drops */
     uint64_t since, sent_at; /* uv_now(): the first and the last attempt at this piece */
     uint32_t piece_bytes;
     uint64_t silent_until[PEERS_MAX]; /* uv_now(); a member that has not answered is not waited for again at once */
 
     /* The job's, while it is WORKING. */
     struct job job;
-    enum { JOB_BEGIN, JOB_FIRST_PIECE, JOB_PIECE, JOB_NOTHING } task;
+    enum { JOB_BEGIN, JOB_FIRST_PIECE, JOB_PIECE, JOB_NOTHING, JOB_DROPS } task;
     struct buf piece;
     enum mend_step step;
 };
 
-/* Does nothing while another gap is being filled. */
+/* Ask for the drops, if that is due; else fill a gap of db, unless that is "". Does nothing unless it is idle. */
 void mender_begin(struct mender *m, const char *db);
 void mender_tick(struct mender *m);
 void mender_stop(struct mender *m);

@@ -15,7 +15,6 @@
 #include "history/digest.h"
 #include "history/segment.h"
 
-#define GAP_SERIALS (1u << 16) /* are left free in a gap */
 #define PENDING_BYTES (1u << 20)
 #define SEND_OFF_BYTES (64u << 10)
 #define PARCEL_WAIT_US (10 * SECOND_US)
@@ -96,6 +95,7 @@ static bool still_awaited(struct recorder *r, struct awaited_parcel *p)
     is_there = stat(to, &st) == 0 || (link(from, to) == 0 && stat(to, &st) == 0);
     p->is_absent = !is_there;
     if (is_there && (uint64_t)st.st_size == p->file.bytes) {
+        b->is_unsynced = b->has_new_names = true;
         (void)book_survey(r, b); /* if it fails, the parcel counts from the next one on */
         book_touch(r, b);
         return false;
@@ -143,6 +143,7 @@ static int write_pending_to(struct recorder *r, struct book *b, const char *path
             (void)sync_file_range(fd, (off_t)b->segment.bytes, (off_t)n, SYNC_FILE_RANGE_WRITE);
         }
         b->segment.bytes += n;
+        b->is_unsynced = true;
         count(r, b, n);
         buf_close(&b->pending);
     }
@@ -177,9 +178,7 @@ static int create_segment(struct recorder *r, struct book *b, const char *path)
 
 static uint32_t next_serial(const struct book *b, enum track_kind kind)
 {
-    bool follows_gap = kind == TRACK_START && b->tip.position.txid > 0 && !b->is_reset;
-
-    return b->segment.serial + (follows_gap && b->segment.serial < UINT32_MAX / 2 ? GAP_SERIALS : 1);
+    return b->segment.serial + (kind == TRACK_START && !b->is_reset && b->segment.serial < UINT32_MAX / 2 ? GAP_SERIALS : 1);
 }
 
 /* A log goes on from what is on the disk, so only the end of a run can be lost. */
@@ -208,7 +207,7 @@ int book_next_segment(struct recorder *r, struct book *b, enum track_kind kind)
                                      .time_us = b->tip.time_us,
                                      .number = b->tip.position.txid};
     b->is_torn = b->is_reset = false;
-    b->has_run = true;
+    b->has_run = b->has_new_names = true;
     rc = create_segment(r, b, track_path(r->dir, b->name, &b->segment, path));
     if (rc != FLO_OK && kind == TRACK_START) { /* or a failing disk would use the serials up */
         b->segment.serial = serial;
@@ -377,8 +376,7 @@ static void load(struct recorder *r, struct book *b)
     track_close(&t);
 }
 
-/* NULL: out of memory; the next entry or roll call finds the gap. */
-static struct book *book_of(struct recorder *r, const char *name)
+struct book *book_of(struct recorder *r, const char *name)
 {
     struct book *b = name_list_find(&r->books, name);
 
@@ -510,7 +508,11 @@ void recorder_entry(struct recorder *r, const struct log_entry *e, const void *b
         return;
     }
     b = book_of(r, f.first.db);
-    if (b == NULL || (e->is_replayed && e->index <= b->index)) {
+    if (b == NULL) {
+        return;
+    }
+    b->is_unsynced = true; /* also if a process that was killed has written it */
+    if (e->is_replayed && e->index <= b->index) {
         return;
     }
     if (!meet(r, b, e->life)) {
@@ -530,6 +532,9 @@ void recorder_entry(struct recorder *r, const struct log_entry *e, const void *b
     }
     if (f.first.fragment == 0) {
         book_check_time(r, b, e);
+    }
+    if (b->has_run && f.first.kind == RECORD_DROP && book_next_segment(r, b, TRACK_LOG) == FLO_OK) {
+        b->has_drop |= book_note(r, b, &(struct track_file){.serial = b->segment.serial, .kind = TRACK_DROP}) == FLO_OK;
     }
     if (b->has_run) {
         append(r, b, &f);
@@ -638,6 +643,22 @@ bool recorder_flush(struct recorder *r, struct buf *changed)
         }
     }
     return has_told_all;
+}
+
+void recorder_sync(struct recorder *r)
+{
+    char path[TRACK_PATH_BYTES];
+
+    for (size_t i = 0; i < r->books.n; i++) {
+        struct book *b = r->books.items[i];
+
+        if (b->is_unsynced && b->bytes > 0 &&
+            (sync_path(track_path(r->dir, b->name, &b->segment, path)) != FLO_OK ||
+             (b->has_new_names && sync_name(path) != FLO_OK))) {
+            failed(r, b, path);
+        }
+        b->is_unsynced = b->has_new_names = false;
+    }
 }
 
 /* ---- Its life ------------------------------------------------------------------------------ */

@@ -7,8 +7,8 @@
  *
  * The history never holds anything up. Whatever goes wrong (a full disk, a crash, entries that this
  * node never got) leaves a gap in a track, which then goes on at once and gets a new copy. The gap
- * is filled from other nodes' tracks. A log is not synced: after a crash raft's own log mostly has
- * the rest. A copy is on the disk before it has its name.
+ * is filled from other nodes' tracks. A log is synced only before raft forgets its entries. A copy
+ * is on the disk before it has its name.
  *
  * No event loop and no clock; one thread at a time. Calls block on the disk. */
 #ifndef FLOTILLA_RECORDER_H
@@ -17,6 +17,7 @@
 #include <sys/types.h>
 
 #include "core/entry.h"
+#include "core/error.h"
 #include "core/name_list.h"
 #include "daemon/status/status.h"
 #include "history/excerpt.h"
@@ -145,6 +146,9 @@ bool recorder_flush(struct recorder *r, struct buf *changed);
 /* Only write it. The next recorder_flush does the rest. */
 void recorder_write(struct recorder *r);
 
+/* After recorder_flush: sync what was written. */
+void recorder_sync(struct recorder *r);
+
 /* ---- Keeping within the policy (recorder_trim.c) ---- */
 
 struct recorder_plan
@@ -190,10 +194,31 @@ enum mend_step recorder_begin_mend(struct recorder *r, const char *db);
 /* The piece is at x->at. */
 enum mend_step recorder_mend_with(struct recorder *r, const struct excerpt *x, bool is_first, struct wire_blob piece);
 
-/* No node has given the excerpt. may_come: not all have answered. */
-enum mend_step recorder_mend_without(struct recorder *r, bool may_come);
+/* Why no node has given an excerpt. Of several nodes' reasons, the last one here counts. */
+enum absence {
+    ABSENT_UNASKED, /* there is no other node with a history */
+    ABSENT_EXPIRED, /* its history begins later */
+    ABSENT_LOST,
+    ABSENT_FOR_NOW /* it has not answered */
+};
+
+static inline enum absence absence_of(int rc)
+{
+    return rc == FLO_STALE ? ABSENT_EXPIRED : rc == FLO_NOTFOUND ? ABSENT_LOST : ABSENT_FOR_NOW;
+}
+
+enum mend_step recorder_mend_without(struct recorder *r, enum absence why);
 
 /* The plan is to name the gaps that could not be filled once more. */
 void recorder_ask_again(struct recorder *r);
+
+/* ---- Dropped databases (recorder_drops.c) ---- */
+
+/* Append the drops of the names after this one, until the list has enough bytes, and at most about twice that. */
+int recorder_list_drops(const struct recorder *r, const char *after, struct buf *out, size_t enough);
+
+/* Each drop in another node's list that this one has missed, up to that index of the log, becomes a gap. `last` gets
+ * the last name. False: the list is damaged. */
+bool recorder_take_drops(struct recorder *r, struct cursor list, uint64_t index, char last[DB_NAME_MAX + 1]);
 
 #endif

@@ -6,6 +6,7 @@
 
 #define RETRY_US (2 * SECOND_US)
 #define NEVER INT64_MAX
+#define GAP_SERIALS (1u << 16)    /* are left free before a start */
 #define SEGMENT_BYTES (16u << 20) /* finding a moment reads one segment */
 
 /* A gap is settled when it is filled, or if nothing is to be expected in it. */
@@ -36,6 +37,7 @@ struct book
     struct track_file segment;
     struct buf pending;
     int64_t written_us; /* the time of its last entry */
+    bool is_unsynced, has_new_names; /* its bytes; the track's folder */
     bool is_torn;       /* it ends with something else than a frame: the next one needs another */
 
     bool has_run;  /* the last run reaches the tip, so entries are written */
@@ -59,12 +61,22 @@ struct book
     bool is_from_birth;                /* that first one is the empty database */
     uint64_t base_txid;
     bool has_gap;                      /* in its last life, before since_us */
+    bool has_drop;                     /* of any life */
     bool is_cut;                       /* the beginning of its history has been removed */
     struct gap gap;                    /* the first one after asked_serial */
     uint32_t cut_serial;               /* the files before this one are the next to go; 0: none */
     int64_t cut_us;                    /* they are needed for moments before this time */
     char letters[];
 };
+
+/* Moments before this time need not be kept. */
+static inline int64_t recorder_horizon_us(const struct recorder *r)
+{
+    return r->now_us - r->doubt_us - r->policy.window_us;
+}
+
+/* NULL: out of memory; the next entry or roll call finds the gap. */
+struct book *book_of(struct recorder *r, const char *name);
 
 /* FLO_IO and the like, with r->why. */
 int book_survey(struct recorder *r, struct book *b);

@@ -69,6 +69,7 @@ static enum mend_step end(struct recorder *r, enum gap_fate fate)
         b->missing_us = b->missing_serial == m->gap.serial ? 0 : b->missing_us;
     }
     m->book = NULL;
+    b->gap.serial = 0;
     (void)book_survey(r, b); /* if it fails, the next one shows what was gained */
     book_touch(r, b);
     return MEND_OVER;
@@ -229,8 +230,9 @@ static bool read_goal(struct recorder *r)
     m->goal = s.start;
     m->goal_index = s.index;
     m->query.to_txid = s.start.position.txid;
-    if (segment_next(&s, &f) == FLO_OK && f.time_us < m->goal.time_us) {
-        m->goal.time_us = f.time_us;
+    if (segment_next(&s, &f) == FLO_OK) {
+        m->goal.time_us = f.time_us < m->goal.time_us ? f.time_us : m->goal.time_us;
+        m->query.to_txid += f.first.kind == RECORD_DROP; /* that run gets no copy, so one of its last state helps */
     }
     segment_close(&s);
     return true;
@@ -241,7 +243,7 @@ enum mend_step recorder_begin_mend(struct recorder *r, const char *db)
     struct book *b = name_list_find(&r->books, db);
     struct mend *m = &r->mend;
 
-    if (b == NULL || book_survey(r, b) != FLO_OK || b->gap.serial == 0) {
+    if (b == NULL || (book_survey(r, b) == FLO_OK && b->gap.serial == 0)) { /* else the gap is as it was last seen */
         return MEND_OVER;
     }
     *m = (struct mend){.book = b, .gap = b->gap, .segment = b->gap.before, .offset = SEGMENT_HEADER};
@@ -315,10 +317,9 @@ static enum mend_step take_whole(struct recorder *r, const struct excerpt *x)
 /* What would be removed again at once is not fetched. Frames may displace older moments, but a base may not. */
 static bool has_room(const struct recorder *r, uint64_t bytes)
 {
-    if (r->mend.query.kind == TRACK_COPY) {
-        return base_serial(&r->mend) != 0 && recorder_bytes(r) + bytes <= r->policy.share_bytes;
-    }
-    return bytes <= r->policy.share_bytes / 2;
+    bool fits = recorder_bytes(r) + bytes <= r->policy.share_bytes;
+
+    return r->mend.query.kind == TRACK_COPY ? fits && base_serial(&r->mend) != 0 : fits || bytes <= r->policy.share_bytes / 2;
 }
 
 enum mend_step recorder_mend_with(struct recorder *r, const struct excerpt *x, bool is_first, struct wire_blob piece)
@@ -333,7 +334,10 @@ enum mend_step recorder_mend_with(struct recorder *r, const struct excerpt *x, b
         return MEND_REFUSED;
     }
     if (is_first && !has_room(r, x->end - x->at)) {
-        return end(r, GAP_SETTLED);
+        bool follows_base = m->segment.kind == TRACK_START && m->offset == SEGMENT_HEADER; /* it is only shortened */
+
+        m->has_fetched = false;
+        return end(r, m->gap.is_promised && !follows_base ? GAP_MISSING : GAP_SETTLED);
     }
     if (is_log && is_first && !make_room(r, (int64_t)load_u64(piece.data + 8))) {
         return end(r, GAP_MISSING);
@@ -348,9 +352,10 @@ enum mend_step recorder_mend_with(struct recorder *r, const struct excerpt *x, b
     return x->at + piece.len < x->end ? MEND_MORE : take_whole(r, x);
 }
 
-enum mend_step recorder_mend_without(struct recorder *r, bool may_come)
+enum mend_step recorder_mend_without(struct recorder *r, enum absence why)
 {
     struct mend *m = &r->mend;
+    bool may_come = why == ABSENT_FOR_NOW;
 
     if (m->book == NULL) {
         return MEND_OVER;
@@ -359,6 +364,7 @@ enum mend_step recorder_mend_without(struct recorder *r, bool may_come)
         m->lacks_parcel = true;
         return read_on(r);
     }
+    m->gap.is_promised &= m->query.kind != TRACK_LOG || why != ABSENT_EXPIRED;
     if (m->query.kind == TRACK_LOG && !may_come && base_serial(m) != 0) {
         return ask(m, TRACK_COPY);
     }

@@ -26,12 +26,6 @@ static int64_t earlier(int64_t a, int64_t b)
 
 /* ---- The files of one track ---------------------------------------------------------------- */
 
-/* Moments before this time need not be kept. */
-static int64_t horizon_us(const struct recorder *r)
-{
-    return r->now_us - r->doubt_us - r->policy.window_us;
-}
-
 /* Is f a segment that does not go on from the one before it, which has that serial? */
 static bool is_break(const struct track_file *f, uint32_t serial)
 {
@@ -73,7 +67,8 @@ static struct gap find_gap(const struct recorder *r, const struct book *b, const
             continue;
         }
         g = gap_between(t, s, next, wants_beginning);
-        if (g.serial > after && g.life != LIFE_UNKNOWN && (g.after.serial == 0 || g.after.time_us > horizon_us(r))) {
+        if (g.serial > after && g.life != LIFE_UNKNOWN &&
+            (g.after.serial == 0 || g.after.time_us > recorder_horizon_us(r))) {
             return g;
         }
         s = next;
@@ -120,6 +115,7 @@ static void take_stock(struct book *b, const struct track *t)
     b->bytes = b->newest_bytes = b->copy_bytes = 0;
     b->base_us = 0;
     b->cut_serial = 0;
+    b->has_drop = false;
     for (size_t i = 0; i < t->n; i++) {
         const struct track_file *f = &t->files[i];
 
@@ -141,6 +137,7 @@ static void take_stock(struct book *b, const struct track *t)
         }
     }
     for (size_t i = 0; i < t->n; i++) {
+        b->has_drop |= t->files[i].kind == TRACK_DROP;
         b->bytes += t->files[i].bytes;
         b->newest_bytes += t->files[i].serial >= newest ? t->files[i].bytes : 0;
     }
@@ -316,7 +313,7 @@ static void expire(struct recorder *r)
     for (size_t i = r->books.n; i-- > 0;) {
         struct book *b = book_at(r, i);
 
-        while (next_loss_us(b) <= horizon_us(r) && cut_oldest(r, b)) {
+        while (next_loss_us(b) <= recorder_horizon_us(r) && cut_oldest(r, b)) {
         }
         if (b->bytes == 0 && !b->is_live && !b->is_dirty && !book_is_awaited(r, b)) {
             name_list_remove(&r->books, b);
@@ -349,7 +346,7 @@ static bool would_evict(const struct recorder *r, const struct book *b, uint64_t
 
     return newest_bytes + copy_bytes > r->policy.share_bytes &&
            newest_bytes < r->policy.most_bytes / 8 * 7 &&
-           b->base_us > horizon_us(r) - r->policy.copy_every_us;
+           b->base_us > recorder_horizon_us(r) - r->policy.copy_every_us;
 }
 
 /* The uptime at which it should be copied. A moment costs its reader the base and the log behind it,
@@ -395,9 +392,10 @@ static void count_book(const struct recorder *r, const struct book *b, struct hi
 {
     bool is_short = !b->is_from_birth && b->since_us > r->now_us - r->policy.window_us;
 
-    if (b->missing_us != 0 && b->missing_us > horizon_us(r)) {
+    if (b->missing_us != 0 && b->missing_us > recorder_horizon_us(r)) {
         count_as(&s->n_missing, s->missing, b);
-    } else if (b->gap.serial != 0) {
+    }
+    if (b->gap.serial > (b->missing_us != 0 ? b->missing_serial : 0)) { /* it was never asked for */
         count_as(&s->n_filling, s->filling, b);
     }
     if (is_whole(b)) {
@@ -469,7 +467,7 @@ void recorder_tidy(struct recorder *r, struct recorder_plan *plan, struct histor
             next_us = due_us;
         }
         if (loss_us != NEVER) {
-            plan->due_us = earlier(plan->due_us, r->uptime_us + (loss_us - horizon_us(r)));
+            plan->due_us = earlier(plan->due_us, r->uptime_us + (loss_us - recorder_horizon_us(r)));
         }
         count_book(r, b, status, &oldest_us);
     }

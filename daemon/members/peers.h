@@ -146,6 +146,7 @@ struct peer
     bool knows_copy;     /* it was last told that this node is a copy */
     bool is_mute;         /* its daemon fell silent while its machine still answered */
     enum ailment ailment; /* as health.c judges it */
+    bool has_partial_history;
     bool has_archive; /* the setting */
     uint64_t used_url; /* the hash of the archive URL in the peer's memo (daemon/history/memo.h) */
     uint64_t stored_denylist; /* its digest; see revocation.h */

@@ -110,7 +110,7 @@ void judge_node(const struct node_status *s, struct node_verdict *v)
     v->is_ready = v->obstacle == OBSTACLE_NONE;
     serves_all = v->is_ready && s->live && !s->disk_low && !s->no_room && s->summary.sick == 0 &&
                  s->history.n_filling + s->history.n_missing == 0 && s->history.error[0] == '\0' &&
-                 sickness_each(s, NULL, NULL) == 0;
+                 !s->history.is_in_minority && sickness_each(s, NULL, NULL) == 0;
     v->is_well = serves_all && status_archive_problem(&s->archive, archive)[0] == '\0' &&
                  notices_each(s, NULL, NULL) == 0;
     if (s->leader_id == 0) {

@@ -26,7 +26,10 @@ static const struct
     [NOTICE_HISTORY_FILLING] = {"history_filling", "is fetching history that it has missed",
                                 "keep the other nodes running until it has finished"},
     [NOTICE_HISTORY_MISSING] = {"history_missing", "could not fill a gap in its history",
-                                HISTORY_MISSING_REMEDY}};
+                                HISTORY_MISSING_REMEDY},
+    [NOTICE_HISTORY_MINORITY] = {"history_minority", "finds too few voters with a history of every database",
+                                 "give them the same setting 'history', and free some disk space or raise "
+                                 "history-bytes"}};
 
 void notice_set(struct node_status *s, enum notice kind, const char *detail)
 {

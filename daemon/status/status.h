@@ -273,13 +273,14 @@ struct history_status
     char with_gap[DB_NAME_MAX + 1], shortened[DB_NAME_MAX + 1];
     uint64_t n_filling, n_missing; /* databases with a gap that is being asked for; that no member has filled */
     char filling[DB_NAME_MAX + 1], missing[DB_NAME_MAX + 1];
-    bool is_returning; /* it has not yet asked for all that it missed before it started */
+    bool is_in_minority; /* no majority of the voters keeps a history of every database */
+    bool is_returning;   /* it has not yet asked for all that it missed before it started */
     char error[STATUS_ERROR_BYTES];
 };
 
 #define HISTORY_MISSING_REMEDY \
-    "start any node that is down, and check this one's disk. If no node has those transactions, this passes when " \
-    "they are older than the setting 'history'"
+    "start any node that is down, and check this one's disk and history-bytes. If no node has those " \
+    "transactions, this passes when they are older than the setting 'history'"
 
 struct archive_status
 {
@@ -423,6 +424,7 @@ enum notice {
     NOTICE_MEMBER_TOO_OLD,
     NOTICE_HISTORY_FILLING,
     NOTICE_HISTORY_MISSING,
+    NOTICE_HISTORY_MINORITY,
     NOTICES
 };
 

@@ -1,17 +1,35 @@
 #!/usr/bin/python3
 """The history keeps its moments, and gives the right one: after restarts, mistakes, drops and jumps
 of the clock. Where the archive has to do the same, it is asked too."""
+import contextlib
+import ctypes
+import os
+import pathlib
 import re
 import shlex
 import shutil
 import signal
 import time
+import unittest
 
 import harness
 import test_disk_full
 from backups import DAY, HOUR, LARGE, PATIENCE_S, BackupTest, ask, ask_at, true_time, words_of
 from harness import wait_for
 from test_rewind import RewindTest, history, sql_at, track
+
+
+@contextlib.contextmanager
+def stopped_thread(tid):
+    """The block must kill its process."""
+    seize, interrupt, all_kinds = 0x4206, 0x4207, 0x40000000
+    libc = ctypes.CDLL(None)
+    if libc.ptrace(seize, tid, None, None) != 0:
+        raise unittest.SkipTest("this user may not trace the daemon")
+    assert libc.ptrace(interrupt, tid, None, None) == 0
+    os.waitpid(tid, all_kinds)
+    yield
+    os.waitpid(tid, all_kinds)
 
 
 class TestRestarts(BackupTest):
@@ -35,6 +53,18 @@ class TestRestarts(BackupTest):
         site.wait_sent()
         self.assertEqual(self.archived("app"), ["one", "large", "two", "three", "four"])
 
+    def test_a_manifest_waits_for_the_history(self):
+        site = self.site(archives=False, snapshot_bytes="1M")
+        site.make("app", "one")
+        site.words_at("app", "now")
+        recorder, = [int(task.name) for task in pathlib.Path(f"/proc/{site[1].pid()}/task").iterdir()
+                     if (task / "comm").read_text() == "history\n"]
+        with stopped_thread(recorder):
+            txids = [site.add("app", f"word{i}", 400_000) for i in range(8)]
+            os.kill(site[1].pid(), signal.SIGKILL)
+        site.restart(site[1], signal.SIGKILL)
+        self.assertEqual(site.words_at("app", txids[0]), ["one", "word0"])
+
 
 class TestGaps(BackupTest):
 
@@ -53,9 +83,8 @@ class TestGaps(BackupTest):
             shutil.move(track(other, "app").parent, self.base / f"lost-{other.id}")
         self.outrun_log(site, node)
         site.start(node)
-        wait_for("the gap to be given up", lambda: all(
-            "could not fill a gap" in str(n.http("/readyz?verbose")[1]) and history(n)["databases_with_gaps"] == 1
-            for n in site), PATIENCE_S)
+        wait_for("the gap to be given up", lambda: all(history(n)["databases_with_gaps"] == 1 for n in site) and all(
+            "could not fill a gap" in str(n.http("/readyz?verbose")[1]) for n in others), PATIENCE_S)
         return node, missed
 
     def outrun_log(self, site, node):
@@ -92,6 +121,28 @@ class TestGaps(BackupTest):
         site.add("app", "two")
         site.start(node)
         self.assertEqual(site.words_at("app", large, node), ["one", "large"])
+
+    def test_a_node_fetches_a_database_that_was_made_and_dropped_while_it_was_away(self):
+        site = self.site(3, archives=False, snapshot_bytes="1M")
+        site.make("app", "one")
+        node = site.followers()[0]
+        node.kill(signal.SIGTERM)
+        site.make("gone", "kept")
+        before = true_time()
+        site.drop("gone")
+        self.outrun_log(site, node)
+        site.start(node)
+        self.assertIn("manifest_restored", node.log())
+        self.assertEqual(site.words_at("gone", before, node), ["kept"])
+
+    def test_status_fails_while_only_a_minority_keeps_a_history(self):
+        site = self.site(3, archives=False)
+        site.make("app", "one")
+        for node, code in zip(site.followers(), (0, 1)):
+            node.kill(signal.SIGTERM)
+            node.start(env={"FLOTILLA_HISTORY": "0"})
+            wait_for(f"status to exit with {code}", lambda: site.run("status", code=None).returncode == code, PATIENCE_S)
+        self.assertIn("too few voters with a history of every database: 1 of 3", site.run("status", code=1).said)
 
     def test_status_fails_for_a_gap_that_no_node_can_fill(self):
         site = self.site(3, archives=False, snapshot_bytes="1M")

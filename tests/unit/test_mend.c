@@ -74,12 +74,14 @@ static void play_without(struct past_node *n, unsigned from, unsigned to)
     node_play(n, to, past->n, false);
 }
 
-static enum mend_step fetch(struct past_node *n, const struct past_node *source)
+static enum mend_step fetch(struct past_node *n, const struct past_node *source, enum absence *absence)
 {
     struct recorder *r = &n->recorder;
     struct excerpt x;
-    enum mend_step step = excerpt_find(source->dir, &r->mend.query, &x) == FLO_OK ? MEND_MORE : MEND_REFUSED;
+    int rc = excerpt_find(source->dir, &r->mend.query, &x);
+    enum mend_step step = rc == FLO_OK ? MEND_MORE : MEND_REFUSED;
 
+    *absence = rc == FLO_OK ? ABSENT_LOST : absence_of(rc);
     for (bool is_first = true; step == MEND_MORE; is_first = false) {
         uint8_t piece[PIECE_MAX];
         uint64_t most = PIECE_MAX / 2 + past_random() % (PIECE_MAX / 2);
@@ -101,17 +103,31 @@ static enum mend_step fetch(struct past_node *n, const struct past_node *source)
 
 static enum mend_step ask_all(struct past_node *n)
 {
-    bool may_come = false;
+    enum absence worst = ABSENT_UNASKED;
 
     for (unsigned i = 0; i < NODES; i++) {
-        enum mend_step step = &nodes[i] == n || is_down[i] ? MEND_REFUSED : fetch(n, &nodes[i]);
+        enum absence absence = is_down[i] ? ABSENT_FOR_NOW : ABSENT_UNASKED;
+        enum mend_step step = &nodes[i] == n || is_down[i] ? MEND_REFUSED : fetch(n, &nodes[i], &absence);
 
         if (step != MEND_REFUSED) {
             return step;
         }
-        may_come |= is_down[i];
+        worst = absence > worst ? absence : worst;
     }
-    return recorder_mend_without(&n->recorder, may_come);
+    return recorder_mend_without(&n->recorder, worst);
+}
+
+/* The list comes twice, the first time cut short. */
+static void take_drops(struct past_node *n, const struct past_node *source)
+{
+    char last[DB_NAME_MAX + 1];
+    struct buf list;
+
+    buf_init(&list, SIZE_MAX);
+    assert_int_equal(recorder_list_drops(&source->recorder, "", &list, PIECE_MAX), FLO_OK);
+    assert_false(recorder_take_drops(&n->recorder, cursor_of(list.data, 20), UINT64_MAX, last));
+    assert_true(recorder_take_drops(&n->recorder, cursor_of(list.data, list.len), UINT64_MAX, last));
+    buf_close(&list);
 }
 
 static void mend(struct past_node *n)
@@ -291,6 +307,99 @@ static void a_damaged_segment_and_a_lost_parcel_are_fetched_again(void **state)
     }
 }
 
+/* One node has the beginning of the first life, and one has nothing. */
+static void dropped_databases_are_fetched_too(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+        begin(seed);
+        past_drop(past);
+        past_live(past, STEPS + 20, SECOND_US);
+        past_drop(past);
+        if (seed % 2 == 0) {
+            past_live(past, STEPS + 40, SECOND_US);
+        }
+        node_play(&nodes[0], 0, past->n, false);
+        node_play(&nodes[1], 0, boundary(30), false);
+        for (struct past_node *n = &nodes[1]; n < nodes + NODES; n++) {
+            if (seed % 2 == 0) {
+                node_show(n, past->n - 1);
+            } else {
+                recorder_begin_roll_call(&n->recorder);
+                recorder_end_roll_call(&n->recorder);
+            }
+            node_round(n, past->n - 1);
+            take_drops(n, n - 1);
+            take_drops(n, n - 1);
+            mend(n);
+            for (unsigned i = 0; i < past->n; i++) {
+                if (past->steps[i].is_moment && !gives(n, by_time(past->steps[i].at.time_us), i)) {
+                    fail_msg("step %u: %s", i, why);
+                }
+            }
+        }
+        end();
+    }
+}
+
+static void what_the_others_have_let_go_is_no_loss(void **state)
+{
+    (void)state;
+    begin(1);
+    play_without(&nodes[0], boundary(10), boundary(70));
+    node_play(&nodes[1], boundary(50), past->n, false);
+    mend(&nodes[0]);
+    assert_int_equal(nodes[0].status.n_missing, 0);
+    assert_has(&nodes[0], boundary(60), past->n);
+    end();
+}
+
+static void a_gap_that_is_missing_hides_no_later_one(void **state)
+{
+    struct past_node *n = &nodes[0];
+
+    (void)state;
+    begin(1);
+    node_play(n, 0, boundary(10), false);
+    node_play(n, boundary(20), boundary(40), false);
+    is_down[1] = true;
+    mend(n);
+    node_play(n, boundary(60), past->n, false);
+    assert_true(n->status.n_missing == 1 && n->status.n_filling == 1);
+    end();
+}
+
+static void a_gap_without_room_is_reported_and_filled_later(void **state)
+{
+    struct past_node *n = &nodes[0];
+
+    (void)state;
+    begin(1);
+    node_play(&nodes[1], 0, past->n, false);
+    play_without(n, boundary(5), boundary(80));
+    n->recorder.policy.share_bytes = n->status.bytes + 1;
+    mend(n);
+    assert_int_equal(n->status.n_missing, 1);
+    n->recorder.policy.share_bytes = n->recorder.policy.most_bytes;
+    mend(n);
+    assert_whole(n);
+    end();
+}
+
+static void a_track_that_cannot_be_listed_is_not_tried_again_at_once(void **state)
+{
+    char folder[TRACK_PATH_BYTES];
+
+    (void)state;
+    begin(1);
+    play_without(&nodes[0], boundary(10), boundary(40));
+    remove_tree(track_path(nodes[0].dir, PAST_DB, NULL, folder));
+    assert_int_equal(write_unsynced(folder, "", 0), FLO_OK);
+    mend(&nodes[0]);
+    assert_int_equal(nodes[0].status.n_missing, 1);
+    end();
+}
+
 static void a_full_history_does_not_fetch_what_it_has_let_go(void **state)
 {
     struct past_node *n = &nodes[0];
@@ -317,6 +426,11 @@ int main(void)
         cmocka_unit_test(a_new_node_gets_all_that_the_others_still_keep),
         cmocka_unit_test(what_no_running_node_has_is_reported_until_one_brings_it),
         cmocka_unit_test(a_damaged_segment_and_a_lost_parcel_are_fetched_again),
+        cmocka_unit_test(dropped_databases_are_fetched_too),
+        cmocka_unit_test(what_the_others_have_let_go_is_no_loss),
+        cmocka_unit_test(a_gap_that_is_missing_hides_no_later_one),
+        cmocka_unit_test(a_gap_without_room_is_reported_and_filled_later),
+        cmocka_unit_test(a_track_that_cannot_be_listed_is_not_tried_again_at_once),
         cmocka_unit_test(a_full_history_does_not_fetch_what_it_has_let_go),
     };
 

@@ -49,10 +49,11 @@ static void judge(unsigned faults)
     s.summary.unready = HAS(UNUSABLE_REPLICA);
     s.lack.n_databases = HAS(LACKS_PAGES);
     s.history = (struct history_status){.is_returning = HAS(RETURNS)};
-    if (HAS(HISTORY_GAP)) { /* each kind with and without the faults that leave the node healthy */
-        s.history.n_filling = faults % 3 == 0;
-        s.history.n_missing = faults % 3 == 1;
-        s.history.error[0] = faults % 3 == 2 ? 'x' : '\0';
+    if (HAS(HISTORY_GAP)) { /* the last two faults choose its kind */
+        s.history.n_filling = faults >> LEADS == 0;
+        s.history.n_missing = faults >> LEADS == 1;
+        s.history.is_in_minority = faults >> LEADS == 2;
+        s.history.error[0] = faults >> LEADS == 3 ? 'x' : '\0';
     }
     s.live = !HAS(NOT_LIVE);
     s.disk_low = HAS(DISK_LOW);

@@ -283,18 +283,19 @@ static void a_parcel_is_waited_for_until_the_recorder_gives_up(void **state)
 {
     struct versions *v, *other;
     char away[128];
+    uint32_t serial;
 
     (void)state;
     begin(1, 100, 3600);
     node_play(&node, 0, 100, false);
-    last_file(TRACK_PARCEL);
+    serial = last_file(TRACK_PARCEL).serial;
     snprintf(away, sizeof away, "%s/away", node.dir);
     OK(rename(path, away));
     OK(open_at(&v, 0));
     OK(open_at(&other, 0));
     assert_int_equal(follow(v, 1), FLO_BUSY);
     OK(compare(versions_source(v), versions_moment(v)));
-    recorder_distrust(&node.recorder, PAST_DB, 1);
+    recorder_distrust(&node.recorder, PAST_DB, serial);
     assert_int_equal(follow(other, 1), FLO_NOTFOUND);
     OK(rename(away, path));
     assert_stops(v, FLO_BUSY, 99);
