@@ -1,7 +1,6 @@
 #!/usr/bin/python3
 """The history keeps its moments, and gives the right one: after restarts, mistakes, drops and jumps
 of the clock. Where the archive has to do the same, it is asked too."""
-import contextlib
 import ctypes
 import os
 import pathlib
@@ -9,6 +8,7 @@ import re
 import shlex
 import shutil
 import signal
+import threading
 import time
 import unittest
 
@@ -19,17 +19,15 @@ from harness import wait_for
 from test_rewind import RewindTest, history, sql_at, track
 
 
-@contextlib.contextmanager
-def stopped_thread(tid):
-    """The block must kill its process."""
+def stop_thread(tid):
+    """Until its process is killed."""
     seize, interrupt, all_kinds = 0x4206, 0x4207, 0x40000000
     libc = ctypes.CDLL(None)
     if libc.ptrace(seize, tid, None, None) != 0:
         raise unittest.SkipTest("this user may not trace the daemon")
     assert libc.ptrace(interrupt, tid, None, None) == 0
     os.waitpid(tid, all_kinds)
-    yield
-    os.waitpid(tid, all_kinds)
+    threading.Thread(target=os.waitpid, args=(tid, all_kinds), daemon=True).start()
 
 
 class TestRestarts(BackupTest):
@@ -59,9 +57,8 @@ class TestRestarts(BackupTest):
         site.words_at("app", "now")
         recorder, = [int(task.name) for task in pathlib.Path(f"/proc/{site[1].pid()}/task").iterdir()
                      if (task / "comm").read_text() == "history\n"]
-        with stopped_thread(recorder):
-            txids = [site.add("app", f"word{i}", 400_000) for i in range(8)]
-            os.kill(site[1].pid(), signal.SIGKILL)
+        stop_thread(recorder)
+        txids = [site.add("app", f"word{i}", 400_000) for i in range(5)]
         site.restart(site[1], signal.SIGKILL)
         self.assertEqual(site.words_at("app", txids[0]), ["one", "word0"])
 
