@@ -1,5 +1,6 @@
 /* The invariant of the histories. After healing, every node can build each transaction of the database that any
- * node can; and a node whose history has a gap says so. */
+ * node can; and a node whose history has a gap says so. A node whose disk was low has shortened its history, and
+ * need only have the last transaction. */
 #include <stdlib.h>
 
 #include "core/error.h"
@@ -102,7 +103,7 @@ void histories_check(void)
         }
         has_begun |= is_kept;
         for (unsigned i = 0; i < sim.n; i++) {
-            if (has[i] != NULL && !has[i][txid] &&
+            if (has[i] != NULL && !has[i][txid] && !nodes[i].was_low &&
                 (is_kept || (has_begun && nodes[i].node->history->status.n_missing == 0))) {
                 broken("node %u: its history lacks transaction %llu, %s", i + 1, (unsigned long long)txid,
                        is_kept ? "which another node has" : "and its status does not say so");

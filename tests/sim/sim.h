@@ -200,6 +200,7 @@ struct sim_node
     bool slow_disk, full_disk;
     uint64_t wakes_at, suspended_us; /* the end of the machine's last suspension, and the sum of all until then */
     uint64_t frozen_us;              /* the part of that sum which no clock has counted */
+    bool was_low;  /* a daemon has seen low_disk */
     bool low_disk; /* below min-free, but it still takes the log */
     bool torn; /* a part of what its journal writes is there */
     struct proc *clients[SIM_CLIENTS];
