@@ -1,5 +1,5 @@
 /* The invariant of the histories. After healing, every node can build each transaction of the database that any
- * node can; and a node whose history has a gap says so. A node whose disk was low has shortened its history, and
+ * node can; and a node whose history has a gap says so. A low disk shortens a history, so after one the nodes
  * need only have the last transaction. */
 #include <stdlib.h>
 
@@ -9,10 +9,13 @@
 #include "tests/sim/sim.h"
 
 #define FILL_US 90000000 /* a member that was silent is asked again after a minute */
+#define REPAIRS_MAX 3
 #define CALM_US 3000000  /* the recorders write each second */
 
+static bool has_found_damage;
+
 /* Returns the txid that it has reached. */
-static uint64_t build_from(const struct track *t, const struct track_file *base, const char *dir, bool *has)
+static uint64_t build_from(const struct track *t, const struct track_file *base, unsigned i, bool *has)
 {
     char why[MOMENT_WHY_BYTES];
     uint64_t reached = 0;
@@ -20,7 +23,7 @@ static uint64_t build_from(const struct track *t, const struct track_file *base,
     struct draft d;
     int rc;
 
-    if (draft_open(&d, dir) != FLO_OK) {
+    if (draft_open(&d, nodes[i].dir) != FLO_OK) {
         broken("cannot make a draft");
     }
     for (rc = replay_from_base(&r, t, base, &d, false, why); rc == FLO_OK;) {
@@ -31,6 +34,10 @@ static uint64_t build_from(const struct track *t, const struct track_file *base,
     }
     note("from its segment %x, a history leads to %llu: %s", base->serial, (unsigned long long)reached,
          rc == FLO_NOTFOUND ? "its end" : rc == FLO_STALE ? "a gap" : why);
+    if (rc == FLO_CORRUPT) { /* a power loss may have torn a parcel, which only a reader finds */
+        history_distrust(nodes[i].node->history, t->db, r.file.serial);
+        has_found_damage = true;
+    }
     replay_close(&r);
     draft_close(&d);
     return reached;
@@ -49,14 +56,14 @@ static bool *buildable(unsigned i)
     note("node %u builds its history", i + 1);
     for (const struct track_file *f = t.files; f < t.files + t.n; f++) {
         if (track_is_base(f) && (f->number > reached || reached == 0)) {
-            uint64_t to = build_from(&t, f, nodes[i].dir, has);
+            uint64_t to = build_from(&t, f, i, has);
 
             reached = to > reached ? to : reached;
         }
         sim.counters[COUNT_history_gap_filled] += f->is_joined;
     }
     track_close(&t);
-    if (reached != check_newest_txid()) {
+    if (reached != check_newest_txid() && !has_found_damage) {
         broken("node %u: its history ends at transaction %llu", i + 1, (unsigned long long)reached);
     }
     return has;
@@ -91,9 +98,16 @@ void histories_check(void)
 {
     bool *has[SIM_NODES_MAX] = {0}, has_begun = false;
 
-    wait_for_recorders();
-    for (unsigned i = 0; i < sim.n; i++) {
-        has[i] = node_is_gone(i) ? NULL : buildable(i);
+    for (unsigned attempts = 0; attempts == 0 || has_found_damage; attempts++) {
+        if (attempts == REPAIRS_MAX) {
+            broken("a damaged history is not repaired");
+        }
+        has_found_damage = false;
+        wait_for_recorders();
+        for (unsigned i = 0; i < sim.n; i++) {
+            free(has[i]);
+            has[i] = node_is_gone(i) ? NULL : buildable(i);
+        }
     }
     for (uint64_t txid = 1; txid <= check_newest_txid(); txid++) {
         bool is_kept = false;
@@ -103,7 +117,7 @@ void histories_check(void)
         }
         has_begun |= is_kept;
         for (unsigned i = 0; i < sim.n; i++) {
-            if (has[i] != NULL && !has[i][txid] && !nodes[i].was_low &&
+            if (has[i] != NULL && !has[i][txid] && !sim.had_low_disk &&
                 (is_kept || (has_begun && nodes[i].node->history->status.n_missing == 0))) {
                 broken("node %u: its history lacks transaction %llu, %s", i + 1, (unsigned long long)txid,
                        is_kept ? "which another node has" : "and its status does not say so");

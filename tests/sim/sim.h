@@ -174,6 +174,7 @@ struct sim
     bool steady;      /* the liveness phase: applications make short writes only */
     bool scripted;    /* applications do only what script.c orders */
     bool has_history; /* the nodes keep one */
+    bool had_low_disk; /* a daemon has seen one */
     /* the network's rates, per thousand */
     unsigned drop, duplicate, delay;
     uint64_t distance_us; /* between any two nodes, one way */
@@ -200,7 +201,6 @@ struct sim_node
     bool slow_disk, full_disk;
     uint64_t wakes_at, suspended_us; /* the end of the machine's last suspension, and the sum of all until then */
     uint64_t frozen_us;              /* the part of that sum which no clock has counted */
-    bool was_low;  /* a daemon has seen low_disk */
     bool low_disk; /* below min-free, but it still takes the log */
     bool torn; /* a part of what its journal writes is there */
     struct proc *clients[SIM_CLIENTS];
