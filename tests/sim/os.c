@@ -341,7 +341,7 @@ bool __wrap_activity_look(struct activity *a, const char *wal, uint64_t now)
 int __wrap_statvfs(const char *path, struct statvfs *st)
 {
     (void)path;
-    sim.had_low_disk |= nodes[sim.cur->node].low_disk;
+    sim.had_low_disk |= nodes[sim.cur->node].low_disk || nodes[sim.cur->node].full_disk;
     memset(st, 0, sizeof *st);
     st->f_frsize = st->f_bsize = 4096;
     st->f_blocks = 1u << 30;
