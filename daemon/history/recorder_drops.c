@@ -43,8 +43,8 @@ int recorder_list_drops(const struct recorder *r, const char *after, struct buf 
     return rc;
 }
 
-/* Behind the files of this life and of earlier ones, with free serials on both sides. 0: the track has that drop, or
- * no room. The newest drop of a name comes first, so it gets the most. */
+/* Behind the files of this life and of earlier ones, with free serials on both sides. Most are left before it, where
+ * the earlier lives go. 0: the track has that drop, or no free serials. */
 static uint32_t serial_for(const struct book *b, const struct track *t, uint64_t life)
 {
     uint32_t floor = 0;
@@ -118,7 +118,9 @@ bool recorder_take_drops(struct recorder *r, struct cursor list, uint64_t index,
             return false;
         }
         snprintf(last, DB_NAME_MAX + 1, "%.*s", DB_NAME_MAX, name);
-        if (r->policy.most_bytes > 0 && (b = book_of(r, name)) != NULL) {
+        b = r->policy.most_bytes > 0 ? book_of(r, name) : NULL;
+        /* A node that was restored from a later copy may list a drop that the cluster has lost. */
+        if (b != NULL && !(b->is_live && b->life <= life)) {
             take_drop(r, b, life, segment, index);
         }
     }

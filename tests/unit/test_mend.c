@@ -342,6 +342,23 @@ static void dropped_databases_are_fetched_too(void **state)
     }
 }
 
+static void a_drop_that_the_cluster_has_lost_ends_no_life(void **state)
+{
+    unsigned n_shared;
+
+    (void)state;
+    begin(1);
+    n_shared = past->n;
+    past_drop(past);
+    node_play(&nodes[0], 0, past->n, false);
+    node_play(&nodes[1], 0, n_shared, false);
+    take_drops(&nodes[1], &nodes[0]);
+    node_round(&nodes[1], n_shared - 1);
+    assert_int_equal(nodes[1].status.n_without + nodes[1].status.n_filling, 0);
+    assert_int_equal(nodes[1].n_copies, nodes[0].n_copies);
+    end();
+}
+
 static void what_the_others_have_let_go_is_no_loss(void **state)
 {
     (void)state;
@@ -427,6 +444,7 @@ int main(void)
         cmocka_unit_test(what_no_running_node_has_is_reported_until_one_brings_it),
         cmocka_unit_test(a_damaged_segment_and_a_lost_parcel_are_fetched_again),
         cmocka_unit_test(dropped_databases_are_fetched_too),
+        cmocka_unit_test(a_drop_that_the_cluster_has_lost_ends_no_life),
         cmocka_unit_test(what_the_others_have_let_go_is_no_loss),
         cmocka_unit_test(a_gap_that_is_missing_hides_no_later_one),
         cmocka_unit_test(a_gap_without_room_is_reported_and_filled_later),
