@@ -96,7 +96,8 @@ static bool refuse(const char *dir)
 {
     complain("%s is a copy, and its addresses lead to the original cluster: %s. To reach the original on purpose, "
              "use --nodes", dir,
-             copied_may_have_daemon(dir) ? "its daemon was not accepted as the node, or waits for other voters: its /readyz says why"
+             copied_may_have_daemon(dir) ? "its daemon was not accepted as the node, or waits for other voters: "
+                                           "its /readyz says why"
                                          : HOME_COPY_ADVICE);
     return true;
 }

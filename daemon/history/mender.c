@@ -16,7 +16,8 @@
 #define EXCERPT_OF(w) \
     (struct excerpt){{.serial = (w).serial, .kind = (w).kind, .time_us = (int64_t)(w).time_us, .number = (w).number}, \
                      (w).at, (w).end}
-#define EXCERPT_FIELDS(x) (x).file.serial, (uint8_t)(x).file.kind, (uint64_t)(x).file.time_us, (x).file.number, (x).at, (x).end
+#define EXCERPT_FIELDS(x) \
+    (x).file.serial, (uint8_t)(x).file.kind, (uint64_t)(x).file.time_us, (x).file.number, (x).at, (x).end
 
 static void ask(struct mender *m);
 

@@ -178,7 +178,9 @@ static int create_segment(struct recorder *r, struct book *b, const char *path)
 
 static uint32_t next_serial(const struct book *b, enum track_kind kind)
 {
-    return b->segment.serial + (kind == TRACK_START && !b->is_reset && b->segment.serial < UINT32_MAX / 2 ? GAP_SERIALS : 1);
+    bool leaves_room = kind == TRACK_START && !b->is_reset && b->segment.serial < UINT32_MAX / 2;
+
+    return b->segment.serial + (leaves_room ? GAP_SERIALS : 1);
 }
 
 /* A log goes on from what is on the disk, so only the end of a run can be lost. */

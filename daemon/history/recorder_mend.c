@@ -319,7 +319,8 @@ static bool has_room(const struct recorder *r, uint64_t bytes)
 {
     bool fits = recorder_bytes(r) + bytes <= r->policy.share_bytes;
 
-    return r->mend.query.kind == TRACK_COPY ? fits && base_serial(&r->mend) != 0 : fits || bytes <= r->policy.share_bytes / 2;
+    return r->mend.query.kind == TRACK_COPY ? fits && base_serial(&r->mend) != 0
+                                            : fits || bytes <= r->policy.share_bytes / 2;
 }
 
 enum mend_step recorder_mend_with(struct recorder *r, const struct excerpt *x, bool is_first, struct wire_blob piece)
