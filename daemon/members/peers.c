@@ -271,7 +271,7 @@ void peers_announce(struct peers *p)
 }
 
 /* The previous release names no lives, but it has no database that was created after what it has applied. */
-static int parse_databases(struct peer *peer, const struct wire_msg *m)
+int peer_take_databases(struct peer *peer, const struct wire_msg *m)
 {
     struct wire_blob blob = m->progress.databases;
     uint32_t n = m->progress.n_databases;
@@ -314,7 +314,7 @@ static int parse_databases(struct peer *peer, const struct wire_msg *m)
 
 static void progress(struct peer *peer, const struct wire_msg *m)
 {
-    int rc = parse_databases(peer, m);
+    int rc = peer_take_databases(peer, m);
 
     if (rc != FLO_OK) {
         link_close(peer->link, rc);

@@ -15,6 +15,7 @@ FUZZ_TARGETS = \
     tests/fuzz/fuzz_home \
     tests/fuzz/fuzz_lack_note \
     tests/fuzz/fuzz_manifest \
+    tests/fuzz/fuzz_member \
     tests/fuzz/fuzz_message \
     tests/fuzz/fuzz_parcel \
     tests/fuzz/fuzz_path \
@@ -47,6 +48,7 @@ tests_fuzz_fuzz_kv_SOURCES = tests/fuzz/fuzz_kv.c $(REPLAY)
 tests_fuzz_fuzz_home_SOURCES = tests/fuzz/fuzz_home.c $(REPLAY)
 tests_fuzz_fuzz_lack_note_SOURCES = tests/fuzz/fuzz_lack_note.c $(REPLAY)
 tests_fuzz_fuzz_journal_SOURCES = tests/fuzz/fuzz_journal.c $(REPLAY)
+tests_fuzz_fuzz_member_SOURCES = tests/fuzz/fuzz_member.c $(REPLAY)
 tests_fuzz_fuzz_message_SOURCES = tests/fuzz/fuzz_message.c $(REPLAY)
 tests_fuzz_fuzz_manifest_SOURCES = tests/fuzz/fuzz_manifest.c $(REPLAY)
 tests_fuzz_fuzz_parcel_SOURCES = tests/fuzz/fuzz_parcel.c $(REPLAY) \
