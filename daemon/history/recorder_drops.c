@@ -49,7 +49,9 @@ static uint32_t serial_for(const struct book *b, const struct track *t, uint64_t
 {
     uint32_t floor = 0;
 
-    for (const struct track_file *f = t->files; f < t->files + t->n; f++) {
+    for (size_t i = 0; i < t->n; i++) {
+        const struct track_file *f = &t->files[i];
+
         if (f->life > life) {
             return f->serial - floor > 4 ? f->serial - (f->serial - floor) / 4 : 0;
         }
