@@ -189,5 +189,20 @@ class TestLostAnswer(faultproxy.PartitionTest):
         self.assertEqual(read(one.db(self.database)), ["new"])
 
 
+class TestMissedDrop(faultproxy.PartitionTest):
+    def test_a_node_that_is_cut_off_does_not_say_that_the_database_exists(self):
+        one, two, three = self.cluster
+        route = f"/_db/{self.database}"
+        self.cluster.make_lead(one)
+        self.assertEqual([node.http(route, "PUT", 40)[0] for node in (three, one, three)], [201, 200, 200])
+        self.proxy.cut([1, 2], [3])
+        self.assertEqual(one.http(route, "DELETE", 40)[0], 200)
+        status, answer = three.http(route, "PUT", 40)
+        self.assertEqual(status, 503, answer)
+        self.proxy.command("heal")
+        self.assertEqual(three.http(route, "PUT", 40)[0], 201)
+        wait_for("the new database", two.db(self.database).exists)
+
+
 if __name__ == "__main__":
     harness.main()
