@@ -34,7 +34,7 @@ import time
 HERE = pathlib.Path(__file__).resolve().parent
 SOURCE = HERE.parent.parent
 LIMIT = 240  # seconds for one rung
-NEEDS = {"cluster": ["all", "tests/cluster/syncspy.so", "tests/cluster/guest",
+NEEDS = {"cluster": ["all", "tests/cluster/syncspy.so", "tests/cluster/clockshift.so", "tests/cluster/guest",
                      *(f"tests/cluster/program-{way}" for way in ("shared", "bundled", "static"))],
          "chaos": ["all"],
          "sim": ["tests/sim/sim"],
