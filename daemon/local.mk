@@ -201,7 +201,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/http/http_archive.c daemon/http/http_databases.c daemon/http/http_history.c \
     daemon/http/forward.c daemon/http/forward.h \
     daemon/http/relay.h daemon/http/relay_in.c daemon/http/relay_out.c \
-    daemon/http/http_drop.c daemon/http/http_kv.c daemon/http/http_members.c \
+    daemon/http/http_catch_up.c daemon/http/http_drop.c daemon/http/http_kv.c daemon/http/http_members.c \
     daemon/http/http_page.c daemon/http/http_resync.c daemon/http/http_sql.c \
     daemon/http/http_routes.c daemon/http/http_routes.h \
     daemon/http/http_arguments.c daemon/http/http_no_route.c \

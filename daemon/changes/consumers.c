@@ -31,10 +31,7 @@
 
 static bool has_caught_up(struct consumer *c)
 {
-    struct node *n = c->node;
-
-    return (c->log_index != 0 || read_index_after(n->read_index, c->since, &c->log_index)) &&
-           raft_last_applied(&n->raft) >= c->log_index;
+    return read_index_is_applied(c->node->read_index, c->since, &c->log_index);
 }
 
 static int check_place(struct consumer *c, const struct db_row *row)

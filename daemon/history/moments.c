@@ -346,8 +346,7 @@ static bool ends_catching_up(struct moment_request *r)
     if (waited < HURRY_MS) {
         node_tick_soon(n);
     }
-    r->is_current = (r->index != 0 || read_index_after(n->read_index, r->since, &r->index)) &&
-                    raft_last_applied(&n->raft) >= r->index;
+    r->is_current = read_index_is_applied(n->read_index, r->since, &r->index);
     return r->is_current || waited >= (r->index != 0 && r->has_moment ? CATCH_UP_MS : CATCH_UP_CONFIRM_MS);
 }
 

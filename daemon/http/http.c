@@ -304,6 +304,9 @@ static void completed(void *cls, struct MHD_Connection *c, void **data,
         if (req->moment != NULL) {
             moment_end(req->moment);
         }
+        if (req->catch_up != NULL) {
+            http_catch_up_end(req->catch_up);
+        }
         if (req->task != NULL) {
             req->end_task(req->task);
         }

@@ -1,7 +1,7 @@
 /* GET /_db: the databases, a page at a time. PUT /_db/NAME: make one.
  *
  * A PUT is suspended until CREATE is committed and this node has made the file, and is then called
- * again. If this node knows the name, it first catches up: it may have missed a drop. */
+ * again. */
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,7 +17,6 @@
 #include "daemon/http/status_json.h"
 #include "daemon/http/visible.h"
 #include "daemon/members/proposal.h"
-#include "daemon/members/read_index.h"
 
 #define PAGE_ROWS 250   /* some milliseconds of the loop */
 #define PAGE_LOOKS 20000
@@ -98,9 +97,8 @@ struct creation
     char name[DB_NAME_MAX + 1];
     struct buf record;
     struct proposal proposal;
-    uv_timer_t timer; /* while it catches up, or waits for the file */
-    uint64_t since, deadline;
-    uint64_t index; /* raft's log was committed up to here; 0: not known yet */
+    uv_timer_t timer; /* while the file is waited for */
+    uint64_t deadline;
     bool is_new, is_over;
     int rc;
 };
@@ -164,34 +162,6 @@ static void proposed(struct proposal *p, int rc, uint64_t txid)
     }
 }
 
-static void create_if_absent(struct creation *c)
-{
-    struct node *n = c->req->node;
-
-    c->is_new = catalog_find(n->catalog, c->name) == NULL;
-    if (c->is_new) {
-        proposal_start(&c->proposal, n->settings.commit_timeout_ms);
-    } else if (has_file(n, c->name)) {
-        finish(c, FLO_OK);
-    } else {
-        proposed(&c->proposal, FLO_OK, 0);
-    }
-}
-
-static void catch_up(uv_timer_t *timer)
-{
-    struct creation *c = timer->data;
-    struct node *n = c->req->node;
-
-    if ((c->index != 0 || read_index_after(n->read_index, c->since, &c->index)) &&
-        raft_last_applied(&n->raft) >= c->index) {
-        uv_timer_stop(timer);
-        create_if_absent(c);
-    } else if (uv_now(n->loop) >= c->deadline) {
-        finish(c, FLO_NOLEADER);
-    }
-}
-
 static void free_creation(uv_handle_t *timer)
 {
     free(timer->data);
@@ -215,8 +185,7 @@ static enum MHD_Result begin(struct http_request *req, const char *name)
         return http_reply_refusal(req->c, refusals, FLO_NOMEM, "", NULL);
     }
     c->req = req;
-    c->since = uv_now(n->loop);
-    c->deadline = c->since + n->settings.commit_timeout_ms;
+    c->deadline = uv_now(n->loop) + n->settings.commit_timeout_ms;
     snprintf(c->name, sizeof c->name, "%s", name);
     buf_init(&c->record, 4096);
     uv_timer_init(n->loop, &c->timer);
@@ -228,10 +197,11 @@ static enum MHD_Result begin(struct http_request *req, const char *name)
     c->proposal = (struct proposal){
         .node = n, .records = &c->record, .n_records = 1, .data = c, .done = proposed};
     http_suspend(req);
-    if (catalog_find(n->catalog, name) == NULL) {
-        create_if_absent(c);
+    c->is_new = catalog_find(n->catalog, name) == NULL;
+    if (c->is_new) {
+        proposal_start(&c->proposal, n->settings.commit_timeout_ms);
     } else {
-        uv_timer_start(&c->timer, catch_up, POLL_MS, POLL_MS);
+        proposed(&c->proposal, FLO_OK, 0);
     }
     return MHD_YES;
 }
@@ -295,7 +265,10 @@ enum MHD_Result http_create(struct http_request *req, const char *path, const ch
         return http_reply_error(req->c, MHD_HTTP_BAD_REQUEST, "bad_name", text, NULL);
     }
     if (n->replayed && catalog_find(n->catalog, name) != NULL) {
-        return begin(req, name);
+        if (!req->is_current) {
+            return http_catch_up(req);
+        }
+        return has_file(n, name) ? reply_made(req, name, false) : begin(req, name);
     }
     rc = new_files_explain(n->new_files, name, text, sizeof text);
     rc = rc == FLO_NOTFOUND ? db_may_create(n, name, &why) : rc;

@@ -137,22 +137,27 @@ enum MHD_Result http_drop(struct http_request *req, const char *path, const char
                           const char *method)
 {
     struct http_drop *d = req->task;
+    struct catalog_walk walk = {0};
 
     (void)path;
     (void)method;
     if (d != NULL) {
         return reply(req, d);
     }
+    if (name[0] == '\0' && (!http_match(req, &walk) || walk.pattern == NULL)) {
+        return http_reply_bad_match(req);
+    }
+    if (name[0] == '\0' && req->node->replayed && !req->is_current) {
+        return http_catch_up(req);
+    }
     d = calloc(1, sizeof *d);
     if (d == NULL) {
         return MHD_NO;
     }
     d->req = req;
+    d->walk = walk;
     req->task = d;
     req->end_task = end_all;
-    if (name[0] == '\0' && (!http_match(req, &d->walk) || d->walk.pattern == NULL)) {
-        return http_reply_bad_match(req);
-    }
     if (is_repeated(d, name)) {
         return http_reply_error(req->c, MHD_HTTP_NOT_FOUND, "dropped_already", d->text, NULL);
     }

@@ -83,6 +83,8 @@ struct http_request
     uint64_t body_bytes;
     struct backup *backup; /* http_backup.c's; ended with the request */
     struct moment_request *moment; /* http_history.c's; the same */
+    struct http_catch_up *catch_up; /* http_catch_up.c's; the same */
+    bool is_current;        /* the node has applied all that was committed before the request */
     void *task;             /* what else a route has under way; NULL: nothing */
     void (*end_task)(void *task);
     bool ends_with_client;  /* the task is of no use once the client has gone */
@@ -224,6 +226,11 @@ enum MHD_Result http_create(struct http_request *req, const char *path, const ch
 /* The same: begin a walk through the databases that ?match= names. False: it is no pattern. */
 bool http_match(struct http_request *req, struct catalog_walk *w);
 enum MHD_Result http_reply_bad_match(struct http_request *req);
+
+/* http_catch_up.c: a route returns this unless req->is_current. The first call suspends the request until the node
+ * has caught up, or for commit-timeout. A second call answers 503. */
+enum MHD_Result http_catch_up(struct http_request *req);
+void http_catch_up_end(struct http_catch_up *c);
 
 /* http_drop.c: DELETE /_db/NAME, and DELETE /_db?match=PATTERN */
 enum MHD_Result http_drop(struct http_request *req, const char *path, const char *name,

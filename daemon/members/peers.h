@@ -270,7 +270,8 @@ int peers_send(struct peers *p, uint32_t to, const struct wire_msg *m);
 /* Messages to members gather until this is called, before the loop waits. */
 void peers_flush(struct peers *p);
 
-/* The list of a PROGRESS replaces that of the last one. FLO_PROTOCOL, FLO_NOMEM: nothing has changed. */
+/* Replace peer->dbs with the databases that a PROGRESS message lists. After FLO_PROTOCOL or FLO_NOMEM, the old
+ * list stays. */
 int peer_take_databases(struct peer *peer, const struct wire_msg *m);
 
 static inline int peer_db_order(const void *a, const void *b)

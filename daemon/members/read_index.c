@@ -37,6 +37,11 @@ bool read_index_after(struct read_index *c, uint64_t after, uint64_t *index)
     return true;
 }
 
+bool read_index_is_applied(struct read_index *c, uint64_t after, uint64_t *index)
+{
+    return (*index != 0 || read_index_after(c, after, index)) && raft_last_applied(&c->node->raft) >= *index;
+}
+
 void read_index_init(struct read_index *c, struct node *n)
 {
     *c = (struct read_index){.node = n};

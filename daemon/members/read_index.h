@@ -25,4 +25,8 @@ void read_index_init(struct read_index *c, struct node *n);
  * it is being asked for, and the caller tries again at its next tick. */
 bool read_index_after(struct read_index *c, uint64_t after, uint64_t *index);
 
+/* Has this node applied the log up to such an index? The caller keeps *index between calls, starting with 0, so that
+ * later commits do not move the goal. */
+bool read_index_is_applied(struct read_index *c, uint64_t after, uint64_t *index);
+
 #endif

@@ -190,17 +190,20 @@ class TestLostAnswer(faultproxy.PartitionTest):
 
 
 class TestMissedDrop(faultproxy.PartitionTest):
-    def test_a_node_that_is_cut_off_does_not_say_that_the_database_exists(self):
+    def test_a_node_that_is_cut_off_does_not_answer_from_its_own_catalog(self):
         one, two, three = self.cluster
         route = f"/_db/{self.database}"
         self.cluster.make_lead(one)
         self.assertEqual([node.http(route, "PUT", 40)[0] for node in (three, one, three)], [201, 200, 200])
         self.proxy.cut([1, 2], [3])
         self.assertEqual(one.http(route, "DELETE", 40)[0], 200)
-        status, answer = three.http(route, "PUT", 40)
-        self.assertEqual(status, 503, answer)
+        self.assertEqual(one.http("/_db/missed", "PUT", 40)[0], 201)
+        asked = [(route, "PUT", 40), ("/_db?match=miss*", "DELETE", 40)]
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            self.assertEqual(list(pool.map(lambda a: three.http(*a)[0], asked)), [503, 503])
         self.proxy.command("heal")
-        self.assertEqual(three.http(route, "PUT", 40)[0], 201)
+        self.assertEqual(three.http(*asked[1]), (200, {"status": "dropped", "count": 1}))
+        self.assertEqual(three.http(*asked[0])[0], 201)
         wait_for("the new database", two.db(self.database).exists)
 
 
