@@ -9,6 +9,7 @@ ARG DEBIAN=trixie
 FROM debian:${DEBIAN}-slim AS build
 WORKDIR /build/flotilla
 # First and alone, so that a change of the sources does not fetch the compiler again.
+COPY build-aux/compiler build-aux/
 COPY build-aux/install-packages build-aux/
 RUN build-aux/install-packages --deb
 COPY . .

@@ -2,7 +2,7 @@
 
 # xxHash must read its input with memcpy. Its default for gcc can break strict aliasing: on arm64, the
 # compiler then drops stores that fill the input.
-BASE_CPPFLAGS = -I$(top_srcdir) -D_GNU_SOURCE= -DXXH_INLINE_ALL -DXXH_FORCE_MEMORY_ACCESS=0
+BASE_CPPFLAGS = -std=gnu23 -I$(top_srcdir) -D_GNU_SOURCE= -DXXH_INLINE_ALL -DXXH_FORCE_MEMORY_ACCESS=0
 AM_CPPFLAGS = $(BASE_CPPFLAGS) -DFLOTILLA_VERSION=\"$(PACKAGE_VERSION)\" \
     -DFLOTILLA_DOCDIR=\"$(docdir)\" -DFLOTILLA_LIBEXECDIR=\"$(libexecdir)/flotilla\"
 AM_CFLAGS = $(WARN_CFLAGS) $(SANITIZE_CFLAGS) $(RAFT_CFLAGS) $(UV_CFLAGS) \
@@ -22,7 +22,8 @@ BUILT_SOURCES =
 CLEAN_FOLDERS =
 EXTRA_DIST = README.md CONTRIBUTING.md autogen.sh quickstart .ci/run .gitignore Dockerfile \
     SECURITY.md \
-    .dockerignore build-aux/commit build-aux/install-packages build-aux/source-files build-aux/test-summary
+    .dockerignore build-aux/commit build-aux/compiler build-aux/install-packages build-aux/source-files \
+    build-aux/test-summary
 
 include core/local.mk
 include trust/local.mk

@@ -7,6 +7,10 @@ AC_CONFIG_AUX_DIR([build-aux])
 AM_INIT_AUTOMAKE([foreign subdir-objects tar-ustar -Wall -Wno-portability])
 AM_SILENT_RULES([yes])
 
+dnl Debian 12 and 13 have no GCC 16, but they have clang 22.
+CC=`"$srcdir/build-aux/compiler" ${CC:+"$CC"}` ||
+  AC_MSG_ERROR([Flotilla needs GCC 16, clang 22 or a later one. Name it in CC;
+on Debian, build-aux/install-packages installs one.])
 AC_PROG_CC
 AM_PROG_AR
 AC_PROG_RANLIB

@@ -10,12 +10,12 @@ const path = require("node:path");
 const { version } = require("../package.json");
 
 const OUTPUT = "npm/flotilla.so";
-const COMPILER = (process.env.CC || "cc").split(" ");
+const COMPILERS = process.env.CC ? [process.env.CC] : [];
 const CFLAGS = (process.env.CFLAGS || "-O2").split(" ");
 
 // As for ext/flotilla.so in ext/local.mk.
 const FLAGS = [
-  "-I.", "-D_GNU_SOURCE=", "-DXXH_INLINE_ALL", "-DXXH_FORCE_MEMORY_ACCESS=0",
+  "-std=gnu23", "-I.", "-D_GNU_SOURCE=", "-DXXH_INLINE_ALL", "-DXXH_FORCE_MEMORY_ACCESS=0",
   `-DFLOTILLA_VERSION="${version}"`,
   "-include", "ext/host_sqlite.h", "-fPIC", "-fvisibility=hidden",
   "-shared", "-Wl,-z,defs", "-Wl,-z,nodelete", "-Wl,--exclude-libs,ALL",
@@ -62,22 +62,23 @@ function isCurrent(sources) {
 }
 
 /** The Debian packages that compiling needs and that are not there. */
-function findMissing() {
+function findMissing(compiler) {
   const headers = Object.entries(PACKAGE_OF_HEADER);
   const questions = headers.map(([name, owner]) => `#if !__has_include(<${name}>)\n"${owner}"\n#endif\n`);
-  const answer = ask(COMPILER[0], [...COMPILER.slice(1), "-E", "-P", "-x", "c", "-"], questions.join(""));
-  return answer === null ? ["gcc", ...Object.values(PACKAGE_OF_HEADER)] : answer.match(/[\w-]+/g) || [];
+  const answer = compiler && ask(compiler[0], [...compiler.slice(1), "-E", "-P", "-x", "c", "-"], questions.join(""));
+  return typeof answer !== "string" ? ["clang-22", ...Object.values(PACKAGE_OF_HEADER)] : answer.match(/[\w-]+/g) || [];
 }
 
 function compile(sources, output) {
-  const missing = findMissing();
+  const compiler = ask("build-aux/compiler", COMPILERS)?.trim().split(" ");
+  const missing = findMissing(compiler);
   if (missing.length > 0) {
     fail(`to compile the SQLite extension, install what is missing, then try again:\n` +
          `  apt-get install ${missing.join(" ")}`);
   }
   const code = sources.filter((name) => name.endsWith(".c"));
-  const args = [...COMPILER.slice(1), ...CFLAGS, ...FLAGS, ...code, ...LIBRARIES, "-o", output];
-  if (spawnSync(COMPILER[0], args, { stdio: "inherit" }).status !== 0) {
+  const args = [...compiler.slice(1), ...CFLAGS, ...FLAGS, ...code, ...LIBRARIES, "-o", output];
+  if (spawnSync(compiler[0], args, { stdio: "inherit" }).status !== 0) {
     fail("the SQLite extension could not be compiled; the compiler's messages are above");
   }
 }

@@ -79,7 +79,7 @@ TIDY_CHECKS = -*,bugprone-*,clang-diagnostic-*,-bugprone-easily-swappable-parame
 -bugprone-implicit-widening-of-multiplication-result,-bugprone-narrowing-conversions,\
 -bugprone-reserved-identifier,-bugprone-sizeof-expression
 tidy/%.c:
-	clang-tidy --quiet --warnings-as-errors='*' --checks='$(TIDY_CHECKS)' \
+	clang-tidy-22 --quiet --warnings-as-errors='*' --checks='$(TIDY_CHECKS)' \
 	    $(srcdir)/$*.c -- $(DEFS) -I. $(AM_CPPFLAGS) $(AM_CFLAGS) $(LIBPQ_CFLAGS) \
 	    -Wno-unknown-warning-option 2>/dev/null # how many warnings it did not show
 

@@ -134,7 +134,7 @@ JOBS = [
         [PLAIN], [Command("make -C gcc check-sim SEEDS=40 FROM=$((TEST_SEED + 30))")]),
     Job("clang", "all", COMPUTING, "make distcheck with clang, without its tests",
         [PLAIN], [Command(f"{MAKE} gcc distcheck TESTS= distdir=flotilla-clang "
-                          "DISTCHECK_CONFIGURE_FLAGS='--enable-werror CC=clang CFLAGS=-O1'")]),
+                          "DISTCHECK_CONFIGURE_FLAGS='--enable-werror CC=clang-22 CFLAGS=-O1'")]),
     Job("late", "all", SHARED, "all cluster tests on late daemons",
         [PLAIN, RELEASES, SHELLS, *FOR_EXTRAS], [Tests("gcc", CLUSTERS, "", 4 * CORES, {"TEST_LATE": 1})]),
     Job("asan-clusters", "all", SHARED, "ASan, UBSan: the other cluster tests, upgrades",

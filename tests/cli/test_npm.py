@@ -103,19 +103,16 @@ def new_project():
 
 
 class Registry(http.server.BaseHTTPRequestHandler):
-    """Stands in for npm's registry, with the compiled better-sqlite3 of the tests. Its latest
-    version is the next major one, which cannot be had: that crashes on Debian's Node."""
+    """Stands in for npm's registry, with the better-sqlite3 of the tests."""
 
     def do_GET(self):
         modules = pathlib.Path(harness.node_modules_with("better-sqlite3"))
         real = json.loads((modules / "better-sqlite3/package.json").read_text())
-        tested, latest = real["version"], f"{int(real['version'].split('.')[0]) + 1}.0.0"
-        package = {"name": "better-sqlite3", "version": tested, "main": real["main"],
-                   "dependencies": {"bindings": "*"}, "bundleDependencies": ["bindings"]}
+        tested = real["version"]
+        package = {"name": "better-sqlite3", "version": tested, "main": real["main"]}
         if self.path == "/better-sqlite3":
-            self.answer(json.dumps({"name": "better-sqlite3", "dist-tags": {"latest": latest}, "versions": {
-                v: {**package, "version": v, "dist": {"tarball": f"http://{self.headers['Host']}/{v}.tgz"}}
-                for v in (tested, latest)}}).encode())
+            self.answer(json.dumps({"name": "better-sqlite3", "dist-tags": {"latest": tested}, "versions": {
+                tested: {**package, "dist": {"tarball": f"http://{self.headers['Host']}/{tested}.tgz"}}}}).encode())
         elif self.path == f"/{tested}.tgz":
             self.answer(self.pack(modules, json.dumps(package).encode()))
         else:
@@ -128,10 +125,8 @@ class Registry(http.server.BaseHTTPRequestHandler):
             entry = tarfile.TarInfo("package/package.json")
             entry.size = len(package)
             tar.addfile(entry, io.BytesIO(package))
-            for name in "lib", "build/Release/better_sqlite3.node":
+            for name in "lib", "prebuilds":
                 tar.add(modules / "better-sqlite3" / name, f"package/{name}")
-            for name in "bindings", "file-uri-to-path":
-                tar.add(modules / name, f"package/node_modules/{name}")
         return packed.getvalue()
 
     def answer(self, body):
@@ -201,7 +196,7 @@ class TestInstall(unittest.TestCase):
     def test_says_what_is_missing(self):
         headers = "libsqlite3-dev liblz4-dev libsodium-dev libxxhash-dev"
         self.assert_asks_for(headers, {"CC": "cc -nostdinc -I."})
-        self.assert_asks_for(f"gcc {headers}", with_debian_package("9.9"))  # of no use
+        self.assert_asks_for(f"clang-22 {headers}", with_debian_package("9.9"))  # of no use
 
     def test_says_how_to_make_an_extension_that_was_not_built(self):
         project = new_project()
@@ -237,7 +232,7 @@ class TestPrograms(harness.ClusterTest):
     def test_better_sqlite3_loads_before_opening(self):
         self.writes("app.js", BETTER_SQLITE3, "first")
 
-    @unittest.skipUnless(has_node_sqlite(), "needs node:sqlite: Node 22.13 or later")
+    @unittest.skipUnless(has_node_sqlite(), "needs node:sqlite")
     def test_node_sqlite(self):
         self.writes("app.mjs", NODE_SQLITE)
 

@@ -101,7 +101,7 @@ NEEDS_NODE_MODULES = ("needs better-sqlite3 and knex in $FLOTILLA_NODE_MODULES, 
 
 
 def node_modules_with(name):
-    """That folder if it has the module, else "": better-sqlite3 is compiled for half a minute."""
+    """That folder if it has the module, else an empty string."""
     modules = os.environ.get("FLOTILLA_NODE_MODULES", "")
     return modules if (pathlib.Path(modules) / name).is_dir() and shutil.which("node") else ""
 

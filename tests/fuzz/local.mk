@@ -67,7 +67,7 @@ tests_fuzz_fuzz_wal_SOURCES = tests/fuzz/fuzz_wal.c $(REPLAY) $(FUZZ_FIXTURE)
 tests_fuzz_fuzz_wire_SOURCES = tests/fuzz/fuzz_wire.c $(REPLAY)
 
 # With libFuzzer, which needs clang: everything is compiled anew, below fuzz-build/.
-FUZZ_CC = clang
+FUZZ_CC = clang-22
 FUZZ_SECONDS = 10
 FUZZ_CFLAGS = -g -O1 -fno-omit-frame-pointer \
     -fsanitize=address,undefined -fno-sanitize-recover=undefined

@@ -33,7 +33,7 @@ class TestQuickstart(unittest.TestCase):
             shutil.copy2(file, self.top / file.relative_to(SOURCE))
         for name in os.listdir("/usr/bin"):
             if name not in ("apt-get", "apt-cache", "dpkg-query", "id"):
-                (self.top / "bin" / name).symlink_to(f"/usr/bin/{name}")
+                (self.top / "bin" / name).symlink_to(shutil.which(name) if name == "gcc" else f"/usr/bin/{name}")
         (self.top / "raft.pc").write_text("Name: raft\nDescription: raft\nVersion: 0.22.0\n")
 
     def complaint(self):
@@ -47,6 +47,13 @@ class TestQuickstart(unittest.TestCase):
         for name in "make", "sqlite3":
             (self.top / "bin" / name).unlink()
         self.assertIn(": make sqlite3\n", self.complaint())
+
+    def test_without_apt_it_names_a_compiler_that_is_too_old(self):
+        for name in "gcc", "cc", "gcc-16", "clang-22", "clang":
+            (self.top / "bin" / name).unlink(missing_ok=True)
+        (self.top / "bin/gcc").write_text(f'#!/bin/sh\nexec {shutil.which("gcc")} -U__GNUC__ -D__GNUC__=15 "$@"\n')
+        (self.top / "bin/gcc").chmod(0o755)
+        self.assertIn(": gcc-16\n", self.complaint())
 
     def test_without_apt_it_names_all_libraries_that_are_missing_or_old(self):
         self.assertRegex(self.complaint(),
