@@ -479,6 +479,8 @@ int lock_write_release(struct replicated *r)
         return r->under->xShmLock(r->file, 0, 1, SQLITE_SHM_UNLOCK | SQLITE_SHM_EXCLUSIVE);
     }
     transaction_drop_header(&r->txn);
+    /* SQLite has committed in a way that walfile.c does not know. The application must not hear of success. */
+    assert(r->txn.state != TXN_WRITING || index_frames(&r->index) <= r->txn.first);
     r->may_defer_keys = r->may_defer_keys && r->txn.state == TXN_BEGUN;
     r->retry_since = linger ? uptime_ms() : 0;
     if (transaction_shares(&r->txn)) {

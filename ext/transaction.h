@@ -54,6 +54,9 @@ enum writer {
     WRITER_PIPELINED  /* shared. The application may have seen what it read: it is never rerun */
 };
 
+/* Which part of a frame SQLite writes first: the header, or since 3.55 the page. */
+enum frame_order { ORDER_NOT_KNOWN, ORDER_HEADER_FIRST, ORDER_PAGE_FIRST };
+
 struct transaction
 {
     enum transaction_state state; /* changed only by the functions below */
@@ -65,6 +68,7 @@ struct transaction
     uint32_t page_size; /* 0: not known yet */
 
     /* walfile.c */
+    enum frame_order order;
     uint8_t header[FRAME_HEADER]; /* of the commit frame, from HELD on */
     uint64_t held_at;             /* its offset */
     uint32_t blank;               /* the first frame whose header has no checksum yet; or 0 */

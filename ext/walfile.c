@@ -6,7 +6,7 @@
  * committed. The happy path of the last one:
  *
  *   - the header is held back here; reading it gives the held bytes
- *   - its page goes to the file
+ *   - its page goes to the file; SQLite 3.55 and later have written it just before
  *   - COMMIT tells the daemon, which reads the frames from the file, and
  *     answers when a majority of nodes has them
  *   - the header goes to the file, and xWrite returns: SQLite publishes
@@ -195,15 +195,15 @@ int wal_write_held_header(struct wal_file *w)
     return run_unknown(w->db);
 }
 
-/* The page of the commit frame: the moment of truth. */
-static int write_commit_page(struct wal_file *w, const void *p, int n,
-                             sqlite3_int64 at)
+/* The commit frame is complete: the moment of truth. `page` is NULL if that is in the file already. */
+static int commit_frame(struct wal_file *w, const void *page, int n)
 {
     struct transaction *t = &w->db->txn;
+    sqlite3_int64 at = (sqlite3_int64)t->held_at + FRAME_HEADER;
     int rc = page_check_own_frames(w->db, frame_at(t, at));
 
-    if (rc == SQLITE_OK) {
-        rc = write_through(w, p, n, at);
+    if (rc == SQLITE_OK && page != NULL) {
+        rc = write_through(w, page, n, at);
     }
     if (rc != SQLITE_OK) {
         transaction_drop_header(t);
@@ -249,11 +249,47 @@ static void note_blank(struct transaction *t, uint32_t frame, const uint8_t *hea
     }
 }
 
+static int write_header(struct wal_file *w, const uint8_t *header, sqlite3_int64 at)
+{
+    struct transaction *t = &w->db->txn;
+    uint32_t frame = frame_at(t, at);
+    int rc = check_limit(w->db, frame);
+
+    note_blank(t, frame, header);
+    if (rc != SQLITE_OK || load_u32_be(header + 4) == 0) {
+        return rc != SQLITE_OK ? rc : write_through(w, header, FRAME_HEADER, at);
+    }
+    transaction_enter(t, TXN_HELD);
+    t->held_at = (uint64_t)at;
+    memcpy(t->header, header, FRAME_HEADER);
+    return t->order == ORDER_PAGE_FIRST ? commit_frame(w, NULL, 0) : SQLITE_OK;
+}
+
+/* Only a transaction's first frame tells the order. Later, a page that is written over just before a
+ * ROLLBACK TO would look like the first half of the frame that takes its place. */
+static int write_frame(struct wal_file *w, const void *p, int n, sqlite3_int64 at)
+{
+    struct transaction *t = &w->db->txn;
+    uint32_t size = page_size(w);
+    int64_t in_frame = size != 0 && at >= WAL_HEADER ? (at - WAL_HEADER) % (FRAME_HEADER + size) : -1;
+
+    if (t->order == ORDER_NOT_KNOWN && in_frame >= 0) {
+        t->order = in_frame == FRAME_HEADER ? ORDER_PAGE_FIRST : ORDER_HEADER_FIRST;
+    }
+    if (size != 0 && n >= (int)size) {
+        return write_pages(w, p, n, at);
+    }
+    if (n == FRAME_HEADER && in_frame == 0) {
+        return write_header(w, p, at);
+    }
+    t->n_hashed = 0; /* it may be a piece of a page */
+    return write_through(w, p, n, at);
+}
+
 static int write_piece(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
 {
     struct wal_file *w = self(f);
     struct transaction *t = &w->db->txn;
-    uint32_t size, frame;
     int rc = check_grant(w->db);
 
     if (rc != SQLITE_OK) {
@@ -284,27 +320,9 @@ static int write_piece(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
         return write_through(w, p, n, at);
     }
     if (t->state == TXN_HELD && (uint64_t)at == t->held_at + FRAME_HEADER) {
-        return write_commit_page(w, p, n, at);
+        return commit_frame(w, p, n);
     }
-    size = page_size(w);
-    if (size != 0 && n >= (int)size) {
-        return write_pages(w, p, n, at);
-    }
-    if (n != FRAME_HEADER || size == 0 || at < WAL_HEADER ||
-        (at - WAL_HEADER) % (FRAME_HEADER + size) != 0) {
-        t->n_hashed = 0; /* it may be a piece of a page */
-        return write_through(w, p, n, at);
-    }
-    frame = frame_at(t, at);
-    note_blank(t, frame, p);
-    rc = check_limit(w->db, frame);
-    if (rc != SQLITE_OK || load_u32_be((const uint8_t *)p + 4) == 0) {
-        return rc != SQLITE_OK ? rc : write_through(w, p, n, at);
-    }
-    transaction_enter(t, TXN_HELD);
-    t->held_at = (uint64_t)at;
-    memcpy(t->header, p, FRAME_HEADER);
-    return SQLITE_OK;
+    return write_frame(w, p, n, at);
 }
 
 static int wal_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)

@@ -99,6 +99,7 @@ static int lock_wal(struct session *s, struct call *c, int fd)
     }
     s->lock_at = fd;
     s->commit_is_next = false;
+    s->last_write_at = 0;
     s->write_error = 0;
     return 0;
 }
@@ -121,6 +122,13 @@ static int64_t lock_shm(struct session *s, struct call *c, const struct request 
     return GO_ON;
 }
 
+/* A commit frame ends with its page, or since SQLite 3.55 with its header. */
+static bool may_commit(const struct session *s, const struct request *q)
+{
+    return s->commit_is_next || (q->op == OP_WRITE && q->n == WAL_FRAME_HEADER &&
+                                 s->last_write_at == q->at + WAL_FRAME_HEADER && load_u32_be(q->data + 4) != 0);
+}
+
 /* Were the last write of a refused commit to succeed the second time, SQLite would publish it. */
 static int64_t write_wal(struct session *s, struct call *c, const struct request *q)
 {
@@ -134,10 +142,11 @@ static int64_t write_wal(struct session *s, struct call *c, const struct request
     if (s->write_error != 0) {
         return s->write_error;
     }
-    if (s->commit_is_next || q->at == 0 || !(is_page || is_header)) {
+    if (may_commit(s, q) || q->at == 0 || !(is_page || is_header)) {
         call_may_wait(c);
     }
     s->commit_is_next = is_header ? load_u32_be(q->data + 4) != 0 : !is_page;
+    s->last_write_at = q->at;
     rc = s->ext.methods->write(s->ext.r, q->data, (int)q->n, q->at);
     if (rc != SQLITE_OK) {
         s->write_error = session_failure(s, rc);
@@ -275,7 +284,7 @@ static int64_t serve(struct session *s, struct call *c, struct request *q, enum 
     if (rc != 0) {
         return rc;
     }
-    if (!s->is_guarded && (q->op == OP_LOCK ? !request_unlocks(q) : s->commit_is_next || s->first_at >= 0)) {
+    if (!s->is_guarded && (q->op == OP_LOCK ? !request_unlocks(q) : may_commit(s, q) || s->first_at >= 0)) {
         s->is_guarded = handlers_guard(c); /* it may have got a handler since the last call */
     }
     if (q->fd == s->first_at) {

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Applications whose SQLite was built for one thread, and to lock each file for itself.
+"""Applications whose SQLite was built for one thread, and to lock each file for itself, or is the newest.
 Of a build without a routine that the extension calls, see tests/unit/test_ext_loading.c.
 
 Skipped without npm: sqlitebuild.py.
@@ -17,6 +17,48 @@ db.enable_load_extension(True)
 db.load_extension(sys.argv[2])
 db.execute("INSERT INTO t VALUES (1)")
 """
+
+# Commits of one frame, and of frames that were spilled, written over and rolled back.
+SPILLS = """
+import sqlite3, sys
+assert sqlite3.sqlite_version_info >= (3, 55)
+db = sqlite3.connect(sys.argv[1], isolation_level=None, timeout=60)
+db.execute("PRAGMA cache_size = 5")
+for _ in range(5):
+    db.executescript('''
+        INSERT INTO t VALUES (1);
+        BEGIN IMMEDIATE;
+        INSERT INTO t VALUES (randomblob(50000));
+        SAVEPOINT s;
+        UPDATE t SET x = randomblob(50000) WHERE length(x) > 1;
+        INSERT INTO t VALUES (randomblob(50000));
+        ROLLBACK TO s;
+        INSERT INTO t VALUES (2);
+        COMMIT''')
+"""
+
+
+class TestPageBeforeHeader(harness.ClusterTest):
+    """SQLite 3.55 writes a frame's page first, and then its header."""
+
+    def commits_reach_all_nodes(self, way):
+        host = sqlitebuild.host(sqlitebuild.FULL)
+        self.client(1).sql("CREATE TABLE t(x)")
+        self.cluster.wait_converged(self.database)
+        for node in self.cluster:
+            subprocess.run([harness.CLI, "run", "--quiet", f"--how={way}", "--", harness.PYTHON, "-c", SPILLS,
+                            node.db(self.database)],
+                           env=harness.child_environment(host, sanitized_extension=way == "extension"),
+                           check=True, timeout=120 * harness.SLOWNESS)
+        for node in self.cluster:
+            self.wait_rows(node, 45)
+        self.cluster.assert_same_bytes(self, self.database)
+
+    def test_with_the_extension(self):
+        self.commits_reach_all_nodes("extension")
+
+    def test_under_seccomp(self):
+        self.commits_reach_all_nodes("seccomp")
 
 
 class TestBuild(harness.ClusterTest):
