@@ -77,9 +77,13 @@ run_python = TEST_BUILDDIR='$(abs_top_builddir)' TEST_SRCDIR='$(abs_top_srcdir)'
 # For tests/lint: make tidy/FILE.c. What is left out complains about correct code.
 TIDY_CHECKS = -*,bugprone-*,clang-diagnostic-*,-bugprone-easily-swappable-parameters,\
 -bugprone-implicit-widening-of-multiplication-result,-bugprone-narrowing-conversions,\
--bugprone-reserved-identifier,-bugprone-sizeof-expression
+-bugprone-reserved-identifier,-bugprone-sizeof-expression,-bugprone-assignment-in-if-condition,\
+-bugprone-casting-through-void,-bugprone-command-processor,-bugprone-inc-dec-in-conditions,\
+-bugprone-invalid-enum-default-initialization,-bugprone-multi-level-implicit-pointer-conversion,\
+-bugprone-unchecked-string-to-number-conversion
 tidy/%.c:
-	clang-tidy-22 --quiet --warnings-as-errors='*' --checks='$(TIDY_CHECKS)' \
+	clang-tidy-22 --quiet --warnings-as-errors='*' --checks='$(TIDY_CHECKS)' --header-filter= \
+	    --config='CheckOptions: {bugprone-unused-return-value.AllowCastToVoid: true}' \
 	    $(srcdir)/$*.c -- $(DEFS) -I. $(AM_CPPFLAGS) $(AM_CFLAGS) $(LIBPQ_CFLAGS) \
 	    -Wno-unknown-warning-option 2>/dev/null # how many warnings it did not show
 

@@ -80,7 +80,7 @@ static node_set voters_in(const struct raft_buffer *change)
 
 static void log_add(struct log *l, const struct raft_entry *entries, uint64_t n)
 {
-    l->views = realloc(l->views, (l->n + n + 1) * sizeof *l->views);
+    l->views = reallocarray(l->views, l->n + n + 1, sizeof *l->views);
     for (uint64_t i = 0; i < n; i++) {
         l->views[l->n++] = (struct log_view){
             .term = entries[i].term,

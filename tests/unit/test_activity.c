@@ -129,7 +129,7 @@ static void turn_an_event_loop(void)
 /* The kernel holds the parent of a vfork in the state of one that waits for a disk. */
 static void wait_for_disk(int ms)
 {
-    pid_t pid = vfork();
+    pid_t pid = vfork(); /* NOLINT(bugprone-unsafe-functions): its parent waits as if for a disk */
 
     if (pid == 0) {
         prctl(PR_SET_PDEATHSIG, SIGKILL);

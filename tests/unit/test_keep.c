@@ -217,7 +217,7 @@ static void reboot(const char *dir, struct replica *r, bool closed)
     head[8] ^= 1; /* the boot id, and the check of the 24 bytes up to its end */
     check = XXH3_64bits_withSeed(head, 24, 1);
     memcpy(head + 24, &check, 8);
-    rewind(f);
+    assert_int_equal(fseek(f, 0, SEEK_SET), 0);
     assert_int_equal(fwrite(head, 1, sizeof head, f), sizeof head);
     assert_int_equal(fclose(f), 0);
 }
