@@ -63,7 +63,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/setup/service.c cli/setup/settings.c cli/setup/setup.h \
     cli/snapshot.c cli/snapshot.h \
     cli/sql/ask.c cli/sql/batch.c cli/sql/cmd_sql.c cli/sql/command.c cli/sql/complete.c \
-    cli/sql/connection.c cli/sql/csv.c cli/sql/csv.h cli/sql/dump.c cli/sql/file.c \
+    cli/sql/cell.c cli/sql/connection.c cli/sql/csv.c cli/sql/csv.h cli/sql/dump.c cli/sql/file.c \
     cli/sql/history.c cli/sql/import.c cli/sql/input.c cli/sql/line.c cli/sql/load.c \
     cli/sql/output.c cli/sql/prompt.c cli/sql/schema.c cli/sql/sheet.c \
     cli/sql/sheet.h cli/sql/split.c cli/sql/split.h cli/sql/sql.h cli/sql/table.c cli/sql/text.c \

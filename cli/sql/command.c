@@ -6,7 +6,7 @@
 
 #include "cli/sql/sql.h"
 
-#define WORDS_MAX 8
+#define WORDS_MAX 10
 #define DEPTH_MAX 16 /* of files that read files */
 #define BLANKS " \t\r"
 
@@ -145,7 +145,7 @@ static const struct command
     {".exit", NULL, 0, 0, ""},
     {".headers", set_headers, 1, 1, " on|off"},
     {".help", show_help, 0, 1, ""},
-    {".import", sql_import, 2, 7, SQL_IMPORT_WORDS},
+    {".import", sql_import, 2, 9, SQL_IMPORT_WORDS},
     {".indexes", sql_indexes, 0, 1, " [TABLE]"},
     {".mode", set_mode, 0, 1, " [MODE]"},
     {".nullvalue", set_null, 1, 1, " TEXT"},

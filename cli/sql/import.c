@@ -1,22 +1,46 @@
 /* .import: the rows of a CSV file into a table, all or none.
  *
- * Each row becomes an INSERT of texts, as in the sqlite3 shell, so the columns' affinities apply.
+ * Each row becomes an INSERT, whose values depend on the columns' declared types.
  * They run in a transaction of their own, or under a savepoint in the user's. */
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include <sodium.h>
 #include <sqlite3.h>
 
 #include "cli/sql/sheet.h"
 
 #define HEAD_ROWS 20 /* among which a header or a title is expected */
 
+/* SQLite gives a numeric affinity to DATE, UUID, POINT and every type that it does not know. Those hold text, too. */
+enum { TAKES_TEXT, TAKES_ANY, TAKES_NUMBER, TAKES_REAL, TAKES_NOTHING };
+
+#define COLUMNS                                                                                              \
+    "SELECT name, CASE WHEN hidden THEN 4 WHEN t GLOB '*CHAR*' OR t GLOB '*CLOB*' OR t GLOB '*TEXT*' THEN 0 " \
+    "WHEN t GLOB '*REAL*' OR t GLOB '*FLOA*' OR t GLOB '*DOUB*' THEN 3 "                                     \
+    "WHEN t GLOB '*INTEGER*' OR t GLOB '*INT[^A-Z]*' AND t NOT GLOB '*POINT*' OR t GLOB 'DEC*' "             \
+    "OR t GLOB 'NUM*' OR t GLOB '*MONEY*' THEN 2 ELSE 1 END, \"notnull\", \"notnull\" OR pk "                \
+    "FROM (SELECT *, upper(type) || ' ' AS t FROM pragma_table_xinfo(%Q)) WHERE hidden <> 1"
+
+/* Where a field goes. */
+struct column
+{
+    const char *name; /* borrowed from known */
+    int takes, not_null, needs_value;
+    unsigned long long words, numbers; /* how many of its fields looked like that */
+};
+
 struct import
 {
     const char *path, *table, *encoding;
     bool is_csv;   /* --csv: .separator does not apply */
-    json_t *known; /* the names of an existing table's columns, as a result */
+    bool by_position;
+    char decimal;  /* 0: not chosen */
+    json_t *known; /* the rows of COLUMNS, as a result */
+    struct column all[SHEET_COLUMNS + 1], to[SHEET_COLUMNS]; /* the table's, until one without a name; each field's */
+    unsigned named;      /* how many of them the header names; 0: there is none */
+    bool may_be_foreign; /* the first row has only names, but not the table's */
     bool has_odd_header; /* a new table's has numbers or gaps */
     unsigned long long imported;
     struct sql_batch batch;
@@ -33,6 +57,20 @@ static void put(struct buf *to, char *text)
 static char *field_of(const struct sheet_row *row, unsigned i)
 {
     return must(strndup(row->bytes + row->start[i], row->start[i + 1] - row->start[i]));
+}
+
+static char *trim(char *text)
+{
+    for (size_t n = strlen(text); n > 0 && (text[n - 1] == ' ' || text[n - 1] == '\t'); n--) {
+        text[n - 1] = '\0';
+    }
+    return text + strspn(text, " \t");
+}
+
+/* Like a number, a date or a time. */
+static bool is_numeric(const char *text)
+{
+    return text[0] != '\0' && text[strspn(text, "0123456789+-.,:/ ")] == '\0';
 }
 
 /* Ends the statement's list, and takes the buffer over. */
@@ -104,33 +142,159 @@ static int create_table(struct import *im)
     return CLI_OK;
 }
 
-/* ---- Rows ------------------------------------------------------------------------------------ */
+/* ---- The header ------------------------------------------------------------------------------ */
 
-static char *literal(const char *p, size_t n)
+/* The column with exactly that name, or else the one with it between blanks; or NULL. Trims name. */
+static const struct column *find_column(const struct import *im, char *name)
 {
-    char *hex, *text;
-
-    if (memchr(p, '\0', n) == NULL) {
-        return sql_format("'%.*q'", (int)n, p);
+    for (int pass = 0; pass < 2; pass++, name = trim(name)) {
+        for (const struct column *c = im->all; c->name != nullptr; c++) {
+            if (sqlite3_stricmp(c->name, name) == 0) {
+                return c;
+            }
+        }
     }
-    hex = sql_hex(p, n);
-    text = format("CAST(x'%s' AS TEXT)", hex);
-    free(hex);
-    return text;
+    return nullptr;
 }
 
-static bool is_header(const struct import *im)
+/* How many of the row's fields name a column. A row such as 1,x is data, even if x is a name. */
+static unsigned count_names(const struct import *im)
 {
-    json_t *names = json_object_get(im->known, "rows");
-    bool is_same = json_array_size(names) > 0;
+    unsigned names = 0;
+    bool is_data = im->by_position;
 
-    for (unsigned i = 0; is_same && i < im->sheet.row.n; i++) {
+    for (unsigned i = 0; i < im->sheet.row.n && !is_data; i++) {
         char *field = field_of(&im->sheet.row, i);
 
-        is_same = sqlite3_stricmp(field, json_string_value(json_array_get(json_array_get(names, i), 0))) == 0;
+        names += find_column(im, field) != nullptr;
+        is_data = names == 0 && is_numeric(field);
         free(field);
     }
-    return is_same;
+    return names;
+}
+
+/* Fields go to the columns that this row names. */
+static int take_header(struct import *im)
+{
+    struct sheet *sh = &im->sheet;
+    bool is_taken[SHEET_COLUMNS] = {};
+    int rc = CLI_OK;
+
+    im->named = sh->columns = sh->row.n;
+    sh->needs_values = false;
+    for (unsigned i = 0; i < sh->row.n && rc == CLI_OK; i++) {
+        char *name = field_of(&sh->row, i);
+        const struct column *c = find_column(im, name);
+
+        if (c == nullptr || is_taken[c - im->all]) {
+            complain("%s:%llu: field %u of the header, \"%.60s\", %s of %s. Correct the header, or ignore it with "
+                     "--by-position --skip %llu; if it is data, add only --by-position", im->path, sh->row_line, i + 1,
+                     name, c == nullptr ? "is not a column" : "repeats a column", im->table, sh->rows);
+            rc = CLI_REFUSED;
+        } else {
+            is_taken[c - im->all] = true;
+            im->to[i] = *c;
+            sh->needs_values |= c->needs_value;
+        }
+        free(name);
+    }
+    return rc;
+}
+
+/* The header is among the rows to skip, or the next. Ends with the first row of data. */
+static int find_header(struct import *im)
+{
+    struct sheet *sh = &im->sheet;
+    int rc = sheet_next(sh);
+
+    for (bool is_past = false; rc == CLI_OK && sh->row.n > 0 && !is_past; rc = rc == CLI_OK ? sheet_next(sh) : rc) {
+        is_past = sh->rows > sh->skip;
+        if (count_names(im) > im->named) {
+            rc = take_header(im);
+        } else if (is_past) {
+            break;
+        }
+    }
+    im->may_be_foreign = im->named == 0 && !im->by_position && !sh->chose_skip && sheet_has_only_names(&sh->row);
+    return rc;
+}
+
+/* Without a header, the fields go to the columns that are not generated. */
+static void learn_columns(struct import *im, json_t *rows)
+{
+    for (size_t i = 0; i < json_array_size(rows) && i < SHEET_COLUMNS; i++) {
+        struct column *c = &im->all[i];
+
+        json_unpack(json_array_get(rows, i), "[siii]", &c->name, &c->takes, &c->not_null, &c->needs_value);
+        im->sheet.needs_values |= c->needs_value;
+        im->sheet.has_table = true;
+        if (c->takes != TAKES_NOTHING) {
+            im->to[im->sheet.columns++] = *c;
+        }
+    }
+}
+
+/* ---- Rows ------------------------------------------------------------------------------------ */
+
+/* A NUL is char(0), since a cast from bytes depends on the database's encoding. */
+static void put_text(struct buf *to, const char *p, size_t n)
+{
+    for (size_t i = 0; i <= n; i += strnlen(p + i, n - i) + 1) {
+        put(to, sql_format("%s'%.*q'", i > 0 ? "||char(0)||" : "", (int)(n - i), p + i));
+    }
+}
+
+/* Where semicolons separate the fields, 1.234 is often a thousand and more. */
+static int put_number(const struct import *im, const struct column *c, const char *text, struct buf *to)
+{
+    bool may_round = c->takes == TAKES_REAL, comma, point;
+
+    if (!(im->decimal == 0 && im->sheet.form.separator == ';' && strchr(text, '.') != nullptr &&
+          cell_number(text, ',', true, nullptr)) && cell_number(text, im->decimal, may_round, to)) {
+        return CLI_OK;
+    }
+    comma = cell_number(text, ',', may_round, nullptr);
+    point = cell_number(text, '.', may_round, nullptr);
+    complain("%s:%llu: column %s cannot take \"%.60s\" as a number; %s", im->path, im->sheet.row_line, c->name, text,
+             comma && point ? "say what it means with --decimal-comma or --decimal-point"
+             : comma || point ? (im->decimal != 0 ? "it has the other decimal mark" : comma ? "--decimal-comma reads it" : "--decimal-point reads it")
+             : cell_number(text, im->decimal, true, nullptr) ? "it needs more than 64 bits"
+             : im->may_be_foreign && im->imported == 0 ? "if this is a header, use the table's names in it, or add --skip 1"
+                                                       : "correct it, or name it with .nullvalue if it means NULL");
+    return CLI_REFUSED;
+}
+
+static int put_field(struct import *im, unsigned i, struct buf *to)
+{
+    const struct sheet_row *row = &im->sheet.row;
+    const struct sql_style *style = &im->sheet.s->style;
+    struct column *c = &im->to[i];
+    const char *p = row->bytes + row->start[i];
+    size_t n = row->start[i + 1] - row->start[i];
+    char *text = field_of(row, i);
+    bool has_nul = strlen(text) < n, is_bare = !has_nul && !row->quoted[i];
+    bool is_null = is_bare && strcmp(text, style->chose_null ? style->null : "") == 0 && !(n == 0 && c->not_null);
+    enum cell_type type = is_bare && c->takes < TAKES_NUMBER ? cell_type(text) : CELL_TEXT;
+    int rc = CLI_OK;
+
+    *(is_numeric(text) ? &c->numbers : &c->words) += n > 0;
+    if (is_null || (c->takes >= TAKES_NUMBER && strspn(text, " \t") == n)) {
+        sql_append(to, "NULL", strlen("NULL"));
+    } else if (c->takes >= TAKES_NUMBER) {
+        rc = put_number(im, c, has_nul ? "\\0" : trim(text), to);
+    } else if (c->takes == TAKES_ANY && type == CELL_NUMBER) {
+        cell_number(text, 0, false, to);
+    } else if (type == CELL_BLOB) {
+        sql_append(to, text, n);
+    } else {
+        if (type == CELL_BYTES) {
+            p += strlen("CAST(X'");
+            sodium_hex2bin((unsigned char *)text, n, p, strcspn(p, "'"), nullptr, &n, nullptr);
+        }
+        put_text(to, type == CELL_BYTES ? text : p, n);
+    }
+    free(text);
+    return rc;
 }
 
 static int add_row(struct import *im)
@@ -138,10 +302,11 @@ static int add_row(struct import *im)
     const struct sheet *sh = &im->sheet;
     const struct sheet_row *row = &sh->row;
     struct buf text;
+    int rc = CLI_OK;
 
     if (row->n != sh->columns) {
         complain("%s:%llu: expected %u fields, one for each column of %s, but found %u%s",
-                 im->path, sh->row_line, sh->columns, im->table, row->n,
+                 im->path, sh->row_line, sh->columns, im->named > 0 ? "the header" : im->table, row->n,
                  im->imported > 1 ? "" : "; --skip N leaves out a title, and .separator sets the separator");
         return CLI_REFUSED;
     }
@@ -149,35 +314,54 @@ static int add_row(struct import *im)
         complain("%s:%llu: this may be the real header, below a title; --skip %llu would leave the title out",
                  im->path, sh->row_line, sh->rows - 1);
     }
-    if (im->imported < HEAD_ROWS && is_header(im)) {
-        complain("%s:%llu: this header is taken as a row, since %s exists; --skip %llu would leave it out",
-                 im->path, sh->row_line, im->table, sh->rows);
+    if (im->imported < HEAD_ROWS && im->named == 0 && count_names(im) == row->n) {
+        complain("%s:%llu: this looks like the header; add --skip %llu to leave out what is above it, or --by-position "
+                 "if it is data", im->path, sh->row_line, sh->rows - 1);
+        return CLI_REFUSED;
     }
     buf_init(&text, SIZE_MAX);
-    put(&text, sql_format("INSERT INTO \"%w\" VALUES (", im->table));
-    for (unsigned i = 0; i < row->n; i++) {
-        sql_append(&text, ",", i > 0);
-        put(&text, literal(row->bytes + row->start[i], row->start[i + 1] - row->start[i]));
+    put(&text, sql_format("INSERT INTO \"%w\"", im->table));
+    for (unsigned i = 0, n = 0; i < row->n && im->named > 0; i++) {
+        if (im->to[i].takes != TAKES_NOTHING) {
+            put(&text, sql_format("%c\"%w\"", n++ > 0 ? ',' : '(', im->to[i].name));
+        }
+    }
+    put(&text, format("%s VALUES (", im->named > 0 ? ")" : ""));
+    for (unsigned i = 0, n = 0; i < row->n && rc == CLI_OK; i++) {
+        if (im->to[i].takes != TAKES_NOTHING) {
+            sql_append(&text, ",", n++ > 0);
+            rc = put_field(im, i, &text);
+        }
     }
     add_statement(im, &text);
     im->imported++;
-    return sql_batch_is_full(&im->batch) ? sql_batch_send(sh->s, &im->batch) : CLI_OK;
+    return rc == CLI_OK && sql_batch_is_full(&im->batch) ? sql_batch_send(sh->s, &im->batch) : rc;
 }
 
 static int copy_rows(struct sql *s, struct import *im)
 {
     struct sheet *sh = &im->sheet;
-    int rc = sql_query(s, sql_format("SELECT name FROM pragma_table_info(%Q)", im->table), &im->known);
+    int rc = sql_query(s, sql_format(COLUMNS, im->table), &im->known);
 
-    sh->columns = (unsigned)json_array_size(json_object_get(im->known, "rows"));
+    learn_columns(im, json_object_get(im->known, "rows"));
     if (rc == CLI_OK) {
         rc = sheet_begin(sh);
     }
-    if (rc == CLI_OK && sh->columns == 0) {
+    if (rc == CLI_OK && !sh->has_table) {
         rc = create_table(im);
     }
-    while (rc == CLI_OK && (rc = sheet_next(sh)) == CLI_OK && sh->row.n > 0) {
-        rc = add_row(im);
+    if (rc == CLI_OK) {
+        rc = sh->has_table ? find_header(im) : sheet_next(sh);
+    }
+    while (rc == CLI_OK && sh->row.n > 0 && (rc = add_row(im)) == CLI_OK) {
+        rc = sheet_next(sh);
+    }
+    for (unsigned i = 0; rc == CLI_OK && im->may_be_foreign && i < sh->columns; i++) {
+        if (im->to[i].words == 1 && im->to[i].numbers > 0) {
+            complain("%s: the first row looks like a header, since column %s has numbers in all other rows. Use the "
+                     "table's names in it, or add --skip 1; if it is data, add --by-position", im->path, im->to[i].name);
+            rc = CLI_REFUSED;
+        }
     }
     return rc == CLI_OK ? sql_batch_send(s, &im->batch) : rc;
 }
@@ -237,6 +421,10 @@ static bool parse_words(struct import *im, char **words)
             im->encoding = *++words;
         } else if (strcmp(option, "-csv") == 0) {
             im->is_csv = true;
+        } else if (strcmp(option, "-by-position") == 0) {
+            im->by_position = true;
+        } else if (im->decimal == 0 && (strcmp(option, "-decimal-comma") == 0 || strcmp(option, "-decimal-point") == 0)) {
+            im->decimal = strcmp(option, "-decimal-comma") == 0 ? ',' : '.';
         } else if (option[0] != '-' && im->table == NULL) {
             *(im->path == NULL ? &im->path : &im->table) = *words;
         } else {
@@ -257,11 +445,12 @@ static bool take_separators(struct csv_form *form, const struct sql_style *style
 
 static void report(const struct sql *s, const struct import *im)
 {
-    unsigned long long empty = im->sheet.empty_rows;
+    for (int kept = 0; kept < 2; kept++) {
+        unsigned long long n = im->sheet.empty_rows[kept];
 
-    if (empty > 0) {
-        complain("%s: %llu blank row%s %s", im->path, empty, empty == 1 ? " was" : "s were",
-                 im->sheet.columns == 1 ? "imported too, since there is only one column" : "left out");
+        if (n > 0) {
+            complain("%s: %llu blank row%s %s", im->path, n, n == 1 ? " was" : "s were", kept ? "imported too" : "left out");
+        }
     }
     if (s->to_terminal) {
         printf("%llu row%s imported\n", im->imported, im->imported == 1 ? "" : "s");

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cli/sql/sql.h"
+#include "cli/sql/sheet.h"
 
 /* ---- Separated values ------------------------------------------------------------------------ */
 
@@ -22,12 +22,13 @@ static void print_quoted(const char *before, const char *text, FILE *f)
     fprintf(f, "%s\"", text);
 }
 
-/* CSV is RFC 4180, where an empty text is "" so that it differs from NULL. */
-static void print_field(const struct sql *s, json_t *v)
+/* CSV is RFC 4180. A text is also in quotes if .import would take it for another value, or a blank row. */
+static void print_field(const struct sql *s, json_t *v, bool is_name)
 {
     const struct sql_style *style = &s->style;
-    bool is_number = json_is_number(v) || json_object_get(v, "integer") != NULL;
-    char *text = sql_value(v);
+    bool is_number = json_is_number(v) || json_object_get(v, "integer") != NULL, is_text = false;
+    char *text = style->mode == SQL_CSV || (style->mode == SQL_SPREADSHEET && is_number) ? cell_text(v, &is_text) : sql_value(v);
+    bool misleads = is_text && !is_name && (cell_type(text) != CELL_TEXT || strcmp(text, style->null) == 0);
     char *visible = text != NULL && s->to_terminal ? sql_visible(text, true) : NULL;
     const char *shown = visible != NULL ? visible : text;
 
@@ -35,8 +36,8 @@ static void print_field(const struct sql *s, json_t *v)
         fputs(style->null, s->out);
     } else if (style->mode == SQL_SPREADSHEET && !is_number) {
         print_quoted(is_formula(text) ? "'" : "", shown, s->out);
-    } else if (style->mode == SQL_CSV && (shown[0] == '\0' || strpbrk(shown, "\"\r\n") != NULL ||
-                                          strstr(shown, style->separator) != NULL)) {
+    } else if (style->mode == SQL_CSV && (misleads || shown[strspn(shown, " \t")] == '\0' ||
+                                          strpbrk(shown, "\"\r\n") != NULL || strstr(shown, style->separator) != NULL)) {
         print_quoted("", shown, s->out);
     } else {
         fputs(shown, s->out);
@@ -45,14 +46,14 @@ static void print_field(const struct sql *s, json_t *v)
     free(text);
 }
 
-static void print_record(const struct sql *s, json_t *values)
+static void print_record(const struct sql *s, json_t *values, bool is_header)
 {
     json_t *v;
     size_t i;
 
     json_array_foreach(values, i, v) {
         fputs(i > 0 ? s->style.separator : "", s->out);
-        print_field(s, v);
+        print_field(s, v, is_header);
     }
     fputs(s->style.row_end, s->out);
 }
@@ -68,10 +69,10 @@ static void print_separated(struct sql *s, json_t *page, struct sql_printing *p)
         s->style.has_bom = true;
     }
     if (s->style.headers && (is_csv ? p->pages == 0 : p->rows == 0 && json_array_size(rows) > 0)) {
-        print_record(s, json_object_get(page, "columns"));
+        print_record(s, json_object_get(page, "columns"), true);
     }
     json_array_foreach(rows, i, row) {
-        print_record(s, row);
+        print_record(s, row, false);
     }
 }
 

@@ -71,6 +71,8 @@ static int read_row(struct sheet *sh)
         if (rc == CLI_OK) {
             taken += field.consumed;
             length += csv_value(&field, row->bytes + length);
+            row->quoted[row->n] = field.quoted;
+            row->ends_with_crlf = field.consumed == field.n + 2;
             row->start[++row->n] = length;
             row->blank = row->blank && !field.quoted;
         }
@@ -92,6 +94,15 @@ static bool is_text(const struct sheet_row *row)
     return sql_is_utf8(row->bytes, row->start[row->n]);
 }
 
+/* Spreadsheets leave blank rows behind, but an export writes a row of NULLs in the same way. */
+static bool may_be_nulls(const struct sheet *sh)
+{
+    bool is_as_exported = sh->has_table && sh->row.ends_with_crlf && !sh->s->style.chose_null &&
+                          (sh->form.separator == ',' || sh->s->style.chose_separator);
+
+    return !sh->needs_values && sh->row.n == sh->columns && (sh->columns == 1 || is_as_exported);
+}
+
 int sheet_next(struct sheet *sh)
 {
     const struct sheet_row *row = &sh->row;
@@ -99,11 +110,11 @@ int sheet_next(struct sheet *sh)
 
     do {
         rc = read_row(sh);
-        if (rc != CLI_OK || row->n == 0) {
+        if (rc != CLI_OK || row->n == 0 || sh->rows <= sh->skip) {
             return rc;
         }
-        sh->empty_rows += row->blank && row->n == sh->columns;
-    } while (row->blank && sh->columns != 1);
+        sh->empty_rows[may_be_nulls(sh)] += row->blank && row->n == sh->columns;
+    } while (row->blank && !may_be_nulls(sh));
     if (sh->file.encoding == NULL && !is_text(row)) {
         return sheet_refuse(sh, sh->row_line,
                             "this is not UTF-8. If it is Windows-1252, as from Excel, add --encoding "
@@ -212,7 +223,7 @@ int sheet_begin(struct sheet *sh)
     sh->line = 1;
     take_instruction(sh);
     guess_form(sh);
-    for (unsigned i = 0; rc == CLI_OK && i < sh->skip && (i == 0 || sh->row.n > 0); i++) {
+    for (unsigned i = 0; rc == CLI_OK && !sh->has_table && i < sh->skip && (i == 0 || sh->row.n > 0); i++) {
         rc = read_row(sh);
     }
     above = title_rows(sh->form, (char *)f->bytes.data + f->at, f->bytes.len - f->at, f->ended);

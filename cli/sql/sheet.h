@@ -19,14 +19,16 @@ struct sheet
     unsigned columns;     /* 0: not known yet */
     unsigned skip;
     bool chose_skip;
+    bool needs_values; /* the table cannot have a row that is all NULL */
+    bool has_table;    /* it exists, and sheet_next also gives the rows to skip, since one may be the header */
 
     unsigned long long line, row_line; /* where the next field begins, and where its row did */
     unsigned long long rows;           /* read so far, blank or not */
-    unsigned long long empty_rows;     /* of these, the blank ones that have a field for each column */
+    unsigned long long empty_rows[2];  /* the blank ones with a field for each column: left out, and kept */
     struct sheet_row
     {
         unsigned n;      /* 0: the file has ended */
-        bool blank;
+        bool blank, ends_with_crlf, quoted[SHEET_COLUMNS];
         size_t start[SHEET_COLUMNS + 1]; /* of each value in bytes, and the end of the last */
         char bytes[SHEET_ROW_BYTES];
     } row;
@@ -34,12 +36,25 @@ struct sheet
 
 int sheet_begin(struct sheet *sh);
 
-/* Read the next row. Blank ones are passed over, unless there is only one column. */
+/* Read the next row. Blank ones are passed over, unless they may be exported NULLs. */
 int sheet_next(struct sheet *sh);
 
 /* True if no field is empty or looks like a number. */
 bool sheet_has_only_names(const struct sheet_row *row);
 
 int sheet_refuse(const struct sheet *sh, unsigned long long line, const char *why);
+
+/* ---- cell.c: a field in quotes is a text, and one without may stand for another value ---- */
+
+/* 12, 1.5 or Inf, exactly as cell_text writes it; X'00ff'; CAST(X'00ff' AS TEXT). */
+enum cell_type { CELL_TEXT, CELL_NUMBER, CELL_BLOB, CELL_BYTES };
+enum cell_type cell_type(const char *text);
+
+/* As sql_value, but nothing is lost. */
+char *cell_text(json_t *v, bool *is_text);
+
+/* True for a number as people write it, which is added as SQL unless to is NULL. With decimal '.' or ',' its
+ * thousands may be marked, with 0 not. may_round: an integer beyond 64 bits becomes a real. */
+bool cell_number(const char *text, char decimal, bool may_round, struct buf *to);
 
 #endif

@@ -4,7 +4,7 @@
  *   prompt.c      the prompt, with line.c (the keyboard), history.c, complete.c
  *   file.c        bytes and lines of a file or a pipe, as UTF-8
  *   input.c       lines become statements (split.c) and commands; load.c adapts those of a dump
- *   command.c     .tables and the like, with schema.c, dump.c and import.c (sheet.c, csv.c)
+ *   command.c     .tables and the like, with schema.c, dump.c and import.c (sheet.c, csv.c, cell.c)
  *   batch.c       statements on their way to the node, and their results on the way back
  *   connection.c  the node's connection: its baton, its state, and its loss
  *   ask.c         one request and its outcome
@@ -250,7 +250,7 @@ const char *sql_command_name(size_t i);
 
 /* ---- schema.c, import.c, dump.c: commands. words follow the name, and end with NULL ---- */
 
-#define SQL_IMPORT_WORDS " [--csv] [--skip N] [--encoding NAME] FILE TABLE"
+#define SQL_IMPORT_WORDS " [--csv] [--skip N] [--by-position] [--decimal-comma|--decimal-point] [--encoding NAME] FILE TABLE"
 
 int sql_tables(struct sql *s, char **words);
 int sql_indexes(struct sql *s, char **words);

@@ -363,7 +363,7 @@ class TestInput(PromptTest):
 
     def test_import_gives_what_the_sqlite3_shell_gives(self):
         rng = random.Random(suite.SEED)
-        values = ["", "1", "-2.50", "1e3", " 7 ", "a,b", 'say "x"', '"', "it's", "two\nlines\r\n",
+        values = ["1", "-2.50", "1e3", " 7 ", "a,b", 'say "x"', '"', "it's", "two\nlines\r\n",
                   "日本", "\x1b[1m", "\udcff\udcfe", "NULL", "%s", "x" * 30000]
         oracle, path = self.files / "oracle.db", self.files / "a b.csv"
         for i in range(8):
@@ -374,11 +374,11 @@ class TestInput(PromptTest):
                     [["a", 'b "c', ""], ["select", "é", "d\ne"]] +
                     [rng.sample(values, 3) for _ in range(30)])
             if i % 2:
-                table = f"CREATE TABLE u{i}(a INTEGER, b REAL, c)"
+                table = f"CREATE TABLE u{i}(a DATE, b BOOLEAN, c TEXT)"
                 self.run_sql(table)
                 shell(oracle, table)
             command = f".import --csv --skip {i // 4} {shlex.quote(str(path))} u{i}"
-            self.assertEqual(self.run_sql(command + " --encoding binary"), "")
+            self.assertEqual(self.run_sql(command + " --encoding binary --by-position"), "")
             shell(oracle, command)
             for sql in (f"SELECT * FROM u{i}", f"PRAGMA table_info(u{i})"):
                 self.assertEqual(self.rows(sql), self.rows(sql, oracle))
@@ -389,7 +389,7 @@ class TestInput(PromptTest):
                 ("new", "a,b\n1,2,3\n", ":2: expected 2"),
                 ("t", '1,2\n3,"4\n5,6\n', ":2: a quote is not closed"),
                 ("t", '1,"a"b', ":1: a quote"),
-                ("t", "1,a\n2,b\n3,c\n2,d\n1,e\n", ":4: UNIQUE"), ("t", "x,a", ":1: datatype"),
+                ("t", "1,a\n2,b\n3,c\n2,d\n1,e\n", ":4: UNIQUE"), ("t", "1.5,a", ":1: datatype"),
                 ("new", "", ":1: a new table"),
                 ("t", "1,2\n3," + "x" * 2 ** 20, ":2: a row may"),
                 ("new", "," * 2000, "2000 fields")):

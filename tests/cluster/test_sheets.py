@@ -5,12 +5,16 @@ import csv
 import io
 import itertools
 import json
+import math
+import random
+import struct
 
 import harness
+import suite
 from harness import wait_for
 from test_prompt import LIMIT
 from test_scripts import ScriptTest, in_shell
-from test_sql import REFUSED
+from test_sql import OK, REFUSED
 
 SHEET = [["name", "price", "note"], ["Müller", "1,50", 'a "b"; c'], ["€", "2,00", "two\nlines"], ["x", "3,1", ""]]
 FILL = ("WITH c(n) AS (VALUES (1) UNION ALL SELECT n + 1 FROM c LIMIT 9000) "
@@ -62,7 +66,7 @@ class TestImport(ScriptTest):
 
     def test_a_separator_is_not_chosen_to_fit_the_table(self):
         path = self.file("a.csv", "name;price;n\na;1,5;3\nb;2,5;4\n")
-        self.assertIn(b"found 3", self.feed(f"CREATE TABLE n(a, b);\n.import --skip 1 {path} n", code=REFUSED).stderr)
+        self.assertIn(b"found 3", self.feed(f"CREATE TABLE n(x, y);\n.import --skip 1 {path} n", code=REFUSED).stderr)
 
     def test_a_doubt_is_mentioned(self):
         for data, before, rows, said in (
@@ -70,19 +74,135 @@ class TestImport(ScriptTest):
                 ("x;1,5\n", "CREATE TABLE n(a, b);", [["a", "b"], ["x;1", "5"]], "semicolons would fit"),
                 ("a\tb,c,d\n", "", [["a\tb", "c", "d"]], "tabs would fit"),
                 ("tags\na;b\nc;d\n", "", [["tags"], ["a;b"], ["c;d"]], "one column"),
-                (",May\na,b\n", "", [["?", "May"], ["a", "b"]], "--skip 1"),
-                ("A,B\n", "CREATE TABLE n(a, b);", [["a", "b"], ["A", "B"]], "--skip 1")):
+                (",May\na,b\n", "", [["?", "May"], ["a", "b"]], "--skip 1")):
             got = self.imported(data, before=before)
             self.assertEqual(got[0], rows)
             self.assertIn(said, got[1])
 
     def test_as_in_the_shell(self):
-        for before, data in ((".separator ;", "a,b;c\n1,2;3\n"), (".mode tabs", "a,b\tc\n1,2\t\n"),
-                             ('.separator "\\t" !', "a\tb!1\t2\n!"), (".mode csv\n.nullvalue N", "a,b\nN,\n"),
+        for before, data in ((".separator ;", "a,b;c\n1,2;3\n"), (".mode tabs", "a,b\tc\n1,2\t3\n"),
+                             ('.separator "\\t" !', "a\tb!1\t2\n!"),
                              (".mode csv", "a,,A,,b\n1,2,3,4,5\n"), (".mode csv", "a,a,a_2,a_1\n1,2,3,4\n"),
                              (".mode csv", "note\nplain\na;b\n"), ("CREATE TABLE n(a);\n.mode csv", "a;b\nc;d\n")):
             script = f"BEGIN;\n{before}\n.import {self.file('a.csv', data)} n\n.mode json\nSELECT * FROM n;\nROLLBACK;"
             self.assertEqual(json.loads(self.feed(script).stdout), json.loads(in_shell(":memory:", script).stdout))
+
+
+class TestMeaning(ScriptTest):
+    """Into a table that exists."""
+
+    def load(self, columns, data, options="", before="", code=OK):
+        self.feed(f"DROP TABLE IF EXISTS n; CREATE TABLE n({columns});")
+        said = self.feed(f"{before}\n.import {options} {self.file('a.csv', data)} n", code=code).stderr.decode()
+        return self.rows("SELECT * FROM n"), said
+
+    def assert_stores(self, rows, *how):
+        self.assertEqual(repr(self.load(*how)[0]), repr(rows), how)  # since 1 == 1.0
+
+    def assert_stops(self, cause, *how):
+        rows, said = self.load(*how, code=REFUSED)
+        self.assertRegex(said, cause)
+        self.assertEqual(rows, [])
+
+    def test_a_header_says_where_the_fields_go(self):
+        table = "id INTEGER PRIMARY KEY, name TEXT, cost REAL, twice AS (2 * cost), price REAL DEFAULT 9"
+        for data, options in (("price,name,cost\n9,tea,3", ""), ("price,name,cost\n9,tea,3", "--skip 1"),
+                              (" Cost ;NAME\n3;tea", ""), ("twice,cost,name\nany,3,tea", ""),
+                              ("Prices\n\ncost,name\n3,tea", "--skip 2"), ("Price\n\ncost,name\n3,tea", "--skip 3"),
+                              ("cost,name\nEUR,\n3,tea", "--skip 2"), ("1,tea,3,9", ""),
+                              ("Nr,Ware,Kosten,Preis\n1,tea,3,9", "--skip 1"),
+                              ("id,Ware,price,cost\n1,tea,3,9", "--by-position --skip 1")):
+            self.assert_stores([(1, b"tea", 3.0, 6.0, 9.0)], table, data, options)
+        self.assert_stores([(b"2", b"1")], '"a " TEXT, a TEXT', "a,a \n1,2")
+
+    def test_data_may_look_like_names(self):
+        self.assert_stores([(1, b"x")], "id INT, x TEXT", "1,x")
+        self.assert_stores([(b"a", b"b")], "a TEXT, b TEXT", "a,b\na,b")
+        self.assert_stores([(b"a", b"b")], "a TEXT, b TEXT", "a,b", "--by-position")
+        self.assert_stores([(b"x", b"y"), (b"z", b"1"), (b"z", b"y")], "a TEXT, b TEXT", "x,y\nz,1\nz,y")
+
+    def test_a_header_that_does_not_fit_is_neither_a_row_nor_ignored(self):
+        for options, (data, cause) in itertools.product(("", "--skip 1"), (
+                ("b,c\nx,y", ':1: field 2 .*"c", is not a column'), ("b,B\nx,y", ':1: field 2 .*"B", repeats'),
+                (",a,b\n0,x,y", ":1: field 1 "), ("b,2026\nx,y", ":1: field 2 "), ("b\nx,y", ":2: expected 1 "))):
+            self.assert_stops(cause, "a TEXT, b TEXT", data, options)
+        self.assert_stops(":2: .*header.*--skip 1", "a TEXT, b TEXT", "Title,\nb,a\nx,y")
+        self.assert_stops(":1: .*header.*--skip 1", "a TEXT, b REAL", "Ware,Preis\ntea,3")
+        self.assert_stops("header.* column b .*--skip 1", "a TEXT, b DATE", "Ware,Tag\ntea,2026-01-02\nrum,")
+
+    def test_what_is_no_number_stops_the_import(self):
+        types = itertools.cycle(["REAL", "int", "DECIMAL(10,2)", "BIGINT UNSIGNED", "double precision", "NUMERIC", "INT8"])
+        for value, options, cure in (
+                ("12,50", "", "--decimal-comma reads"), ("1.234,50", "", "--decimal-comma reads"),
+                ("1,234.50", "", "--decimal-point reads"), ("1,234", "", "--decimal-comma or --decimal-point"),
+                ("1.234", "", "--decimal-comma or --decimal-point"), ("12.50", "--decimal-comma", "other decimal mark"),
+                ("0.125", "--decimal-comma", "other decimal mark"), ("12,50", "--decimal-point", "other decimal mark"),
+                *((v, "--decimal-point", ".nullvalue") for v in ("$12.50", "N/A", "nan", "0x10", "1e", "-", "1,23,456", "1,234 567", "1\0"))):
+            self.assert_stops(f"a.csv:3: column p .*{cure}", f"a, p {next(types)}", f"a;p\nx;1\nx;{value}\n", options)
+        self.assert_stops(":1: column p .*64 bits", "p INTEGER", str(2 ** 63))
+        self.assert_stops(":60001: column p", "p INTEGER", "1\n" * 60000 + "x")  # after a request has gone
+
+    def test_numbers_as_people_write_them(self):
+        for options, values in (("", {" 12.50 ": 12.5, "+7": 7, "1.25E+01": 12.5, ".5": 0.5, '"3"': 3, '""': None, "": None}),
+                                ("--decimal-comma", {"12,50": 12.5, "-1.234,50": -1234.5, "1.234": 1234, "1 234 567,5": 1234567.5}),
+                                ("--decimal-point", {"1,234.50": 1234.5, "1.234": 1.234, "1,234": 1234, "1'234.5": 1234.5})):
+            self.assert_stores([(b"1,5", v) for v in values.values()], "a TEXT, p NUMERIC",
+                               "a;p\n" + "".join(f"1,5;{v}\n" for v in values), options)
+        self.assert_stores([(2.0 ** 70,), (1.234,)], "p REAL", f"{2 ** 70}\n1.234")
+
+    def test_other_types_take_text(self):
+        types = "DATE", "DATETIME", "BOOLEAN", "UUID", "JSON", "STRING", "POINT", "INTERVAL", "BLOB", ""
+        self.assert_stores([(b"2026-01-02",) * len(types), (1,) * len(types)],
+                           ",".join(f"c{i} {t}" for i, t in enumerate(types)), saved([["2026-01-02"] * len(types), "1" * len(types)]))
+        self.assert_stores([(b"007", b"1.10", b"7", 7)], "a, b, c, d", '007,1.10,"7",7')
+
+    def test_empty_fields_and_blank_rows(self):
+        self.assert_stores([(None, b"", b"")], "a TEXT, b TEXT, c TEXT NOT NULL", ',"",')
+        self.assert_stores([(None, b"N", b"", None)], "a TEXT, b TEXT, c TEXT, d INT", 'N,"N",,N', "", ".nullvalue N")
+        for columns, data in (("a, b", "1,2\n,\n"), ("a, b", "1;2\r\n;\r\n"), ("a INTEGER PRIMARY KEY, b", "1,2\r\n,\r\n")):
+            rows, said = self.load(columns, data)
+            self.assertEqual(rows, [(1, 2)])
+            self.assertIn("1 blank row was left out", said)
+
+    def test_an_export_and_an_import_give_the_same_table(self):
+        rng = random.Random(suite.SEED)
+        pieces = ["", " ", "\t", "1", "-2.5", "007", "1.0e+300", "Inf", ",", ";", "|", '"', "'", "\r", "\n", "\r\n", "\0", "é😀",
+                  "X'41'", "CAST(X'41' AS TEXT)", "\\N", "c0", "=1"]
+
+        def number():
+            real = struct.unpack("d", rng.randbytes(8))[0]
+            return rng.choice([None if math.isnan(real) else real, rng.random(), rng.randrange(-2 ** 63, 2 ** 63), rng.randrange(9),
+                               rng.choice([math.inf, -math.inf, 5e-324, 0.1 + 0.2, 2.0 ** 53, 2.0 ** 55, 1e15, 2.0, -2 ** 63])])
+
+        def value(declared):
+            text = "".join(rng.choices(pieces, k=rng.choice([1, 1, 3])))
+            numeric = declared in ("INTEGER", "REAL", "NUMERIC")
+            return rng.choice([None, number(), *([number()] if numeric else [text, text, text.encode(), rng.randbytes(3)])])
+
+        for i in range(12):
+            self.fresh()
+            types = rng.choices(["INTEGER", "REAL", "NUMERIC", "TEXT", "TEXT", "BLOB", "DATE", ""], k=i % 4 + 1)
+            names = [f"c{j}" for j in range(len(types))]
+            columns = [f"{name} {declared}" for name, declared in zip(names, types)]
+            client = self.client(1)
+            client.sql(f"CREATE TABLE a({','.join(columns)})")
+            client.sql(f"CREATE TABLE b({','.join(reversed(columns))})")
+            client.many(f"INSERT INTO a VALUES ({','.join('?' * len(types))})",
+                        [(None,) * len(types), *(tuple(map(value, types)) for _ in range(60)), (None,) * len(types)])
+            if types[0] in ("TEXT", "BLOB", ""):
+                client.sql("INSERT INTO a(c0) VALUES (CAST(x'41ff' AS TEXT))")
+            before = ".nullvalue '\\N'\n" * (i % 3 == 2)
+            self.feed(f"{before}.import {self.file('a.csv', self.feed(before + 'SELECT * FROM a', '-o', 'csv').stdout)} b")
+            query = "SELECT " + ",".join(f"typeof({name}), {name}" for name in names) + " FROM "
+            self.assertEqual(self.rows(query + "b"), self.rows(query + "a"), types)
+
+    def test_a_nul_survives_in_a_database_of_utf16(self):
+        self.database = f"{self.files.name}-utf16"
+        in_shell(self.files / "16.db", "PRAGMA encoding = 'UTF-16le'; CREATE TABLE a(x TEXT); CREATE TABLE b(x TEXT);")
+        self.assertEqual(self.cluster.cli("import", str(self.files / "16.db"), self.database).returncode, OK)
+        self.feed("INSERT INTO a VALUES ('é' || char(0) || 'b')")
+        self.feed(f".import {self.file('a.csv', self.feed('SELECT * FROM a', '-o', 'csv').stdout)} b")
+        self.assertEqual(self.rows("SELECT hex(x) FROM b"), [(b"E90000006200",)])
 
 
 class TestExport(ScriptTest):

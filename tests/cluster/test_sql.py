@@ -14,6 +14,7 @@ import pathlib
 import random
 import re
 import signal
+import sqlite3
 import subprocess
 import time
 import urllib.error
@@ -168,9 +169,16 @@ class TestAnswers(SqlTest):
                                   capture_output=True, timeout=30 * harness.SLOWNESS,
                                   env=harness.child_environment())
             return done.stdout.decode()
+        def as_in_shell(field):
+            """It writes a blob's bytes, and only 15 digits of a real."""
+            if re.fullmatch(r"X'\w*'", field):
+                return bytes.fromhex(field[2:-1]).decode()
+            if re.fullmatch(r"-?\d+\.\d+(e[-+]\d+)?", field):
+                return reals.execute("SELECT CAST(? AS TEXT)", (float(field),)).fetchone()[0]
+            return field
         def rows(text):
-            return list(csv.reader(io.StringIO(text, newline="")))
-        with self.subTest(query, node=node):
+            return [list(map(as_in_shell, row)) for row in csv.reader(io.StringIO(text, newline=""))]
+        with self.subTest(query, node=node), contextlib.closing(sqlite3.connect(":memory:")) as reals:
             # The shell of SQLite 3.46 leaves out the backslash before a control character's code.
             expected = json.loads(re.sub(r"\\?u001b", r"\\u001b", shell("-json")) or "[]")
             self.assertEqual(json.loads(mine("json")), expected)

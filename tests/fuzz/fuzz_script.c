@@ -2,7 +2,8 @@
  *
  *  - read line by line, a statement ends where sqlite3_complete() says
  *  - a statement of a dump is replaced by whole statements
- *  - a row that is taken is UTF-8 in each field, whatever the file's encoding */
+ *  - a row that is taken is UTF-8 in each field, whatever the file's encoding
+ *  - a field that is taken as a number becomes SQL that is only a number */
 #include <sqlite3.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -67,6 +68,20 @@ static void check_dump(const char *text)
     json_decref(load.virtual_tables);
 }
 
+static void check_cell(const char *p, size_t n)
+{
+    char *text = must(strndup(p, n));
+    struct buf sql;
+
+    buf_init(&sql, SIZE_MAX);
+    REQUIRE(cell_number(text, 0, false, &sql) || cell_type(text) != CELL_NUMBER);
+    cell_number(text, ',', true, &sql);
+    cell_number(text, '.', true, &sql);
+    REQUIRE(sql.len == 0 || strspn((char *)sql.data, "0123456789+-.e*") == sql.len);
+    buf_close(&sql);
+    free(text);
+}
+
 static void check_sheet(const uint8_t *data, size_t n)
 {
     struct sheet *sh = must(calloc(1, sizeof *sh));
@@ -79,6 +94,7 @@ static void check_sheet(const uint8_t *data, size_t n)
     while (rc == CLI_OK && (rc = sheet_next(sh)) == CLI_OK && row->n > 0) {
         for (unsigned i = 0; i < row->n; i++) {
             REQUIRE(sql_is_utf8(row->bytes + row->start[i], row->start[i + 1] - row->start[i]));
+            check_cell(row->bytes + row->start[i], row->start[i + 1] - row->start[i]);
         }
     }
     sql_file_close(&sh->file);
