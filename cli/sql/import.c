@@ -28,6 +28,7 @@ struct column
 {
     const char *name; /* borrowed from known */
     int takes, not_null, needs_value;
+    bool is_padded; /* the header has a space after the separator, and so have the rows */
     unsigned long long words, numbers; /* how many of its fields looked like that */
 };
 
@@ -43,6 +44,7 @@ struct import
     bool may_be_foreign; /* the first row has only names, but not the table's */
     bool has_odd_header; /* a new table's has numbers or gaps */
     unsigned long long imported;
+    struct buf insert; /* each statement, up to its values */
     struct sql_batch batch;
     struct sheet sheet;
 };
@@ -194,6 +196,7 @@ static int take_header(struct import *im)
         } else {
             is_taken[c - im->all] = true;
             im->to[i] = *c;
+            im->to[i].is_padded = name[0] == ' ' && c->name[0] != ' ';
             sh->needs_values |= c->needs_value;
         }
         free(name);
@@ -269,9 +272,10 @@ static int put_field(struct import *im, unsigned i, struct buf *to)
     const struct sheet_row *row = &im->sheet.row;
     const struct sql_style *style = &im->sheet.s->style;
     struct column *c = &im->to[i];
-    const char *p = row->bytes + row->start[i];
-    size_t n = row->start[i + 1] - row->start[i];
-    char *text = field_of(row, i);
+    bool has_pad = c->is_padded && !row->quoted[i] && row->start[i] < row->start[i + 1] && row->bytes[row->start[i]] == ' ';
+    const char *p = row->bytes + row->start[i] + has_pad;
+    size_t n = (size_t)(row->bytes + row->start[i + 1] - p);
+    char *text = must(strndup(p, n));
     bool has_nul = strlen(text) < n, is_bare = !has_nul && !row->quoted[i];
     bool is_null = is_bare && strcmp(text, style->chose_null ? style->null : "") == 0 && !(n == 0 && c->not_null);
     enum cell_type type = is_bare && c->takes < TAKES_NUMBER ? cell_type(text) : CELL_TEXT;
@@ -297,6 +301,17 @@ static int put_field(struct import *im, unsigned i, struct buf *to)
     return rc;
 }
 
+static void begin_inserts(struct import *im)
+{
+    put(&im->insert, sql_format("INSERT INTO \"%w\"", im->table));
+    for (unsigned i = 0, n = 0; i < im->named; i++) {
+        if (im->to[i].takes != TAKES_NOTHING) {
+            put(&im->insert, sql_format("%c\"%w\"", n++ > 0 ? ',' : '(', im->to[i].name));
+        }
+    }
+    put(&im->insert, format("%s VALUES (", im->named > 0 ? ")" : ""));
+}
+
 static int add_row(struct import *im)
 {
     const struct sheet *sh = &im->sheet;
@@ -320,13 +335,7 @@ static int add_row(struct import *im)
         return CLI_REFUSED;
     }
     buf_init(&text, SIZE_MAX);
-    put(&text, sql_format("INSERT INTO \"%w\"", im->table));
-    for (unsigned i = 0, n = 0; i < row->n && im->named > 0; i++) {
-        if (im->to[i].takes != TAKES_NOTHING) {
-            put(&text, sql_format("%c\"%w\"", n++ > 0 ? ',' : '(', im->to[i].name));
-        }
-    }
-    put(&text, format("%s VALUES (", im->named > 0 ? ")" : ""));
+    sql_append(&text, (char *)im->insert.data, im->insert.len);
     for (unsigned i = 0, n = 0; i < row->n && rc == CLI_OK; i++) {
         if (im->to[i].takes != TAKES_NOTHING) {
             sql_append(&text, ",", n++ > 0);
@@ -352,6 +361,9 @@ static int copy_rows(struct sql *s, struct import *im)
     }
     if (rc == CLI_OK) {
         rc = sh->has_table ? find_header(im) : sheet_next(sh);
+    }
+    if (rc == CLI_OK) {
+        begin_inserts(im);
     }
     while (rc == CLI_OK && sh->row.n > 0 && (rc = add_row(im)) == CLI_OK) {
         rc = sheet_next(sh);
@@ -463,6 +475,7 @@ int sql_import(struct sql *s, char **words)
     int rc = CLI_REFUSED;
 
     im->sheet.s = s;
+    buf_init(&im->insert, SIZE_MAX);
     if (!parse_words(im, words)) {
         complain("usage: .import" SQL_IMPORT_WORDS);
     } else if (s->style.chose_separator && !im->is_csv && !take_separators(&im->sheet.form, &s->style)) {
@@ -478,6 +491,7 @@ int sql_import(struct sql *s, char **words)
         }
     }
     sql_batch_clear(&im->batch);
+    buf_close(&im->insert);
     json_decref(im->known);
     free(im);
     return rc;

@@ -107,7 +107,7 @@ class TestMeaning(ScriptTest):
     def test_a_header_says_where_the_fields_go(self):
         table = "id INTEGER PRIMARY KEY, name TEXT, cost REAL, twice AS (2 * cost), price REAL DEFAULT 9"
         for data, options in (("price,name,cost\n9,tea,3", ""), ("price,name,cost\n9,tea,3", "--skip 1"),
-                              (" Cost ;NAME\n3;tea", ""), ("twice,cost,name\nany,3,tea", ""),
+                              (" Cost ;NAME\n3;tea", ""), ("cost, name\n3, tea", ""), ("twice,cost,name\nany,3,tea", ""),
                               ("Prices\n\ncost,name\n3,tea", "--skip 2"), ("Price\n\ncost,name\n3,tea", "--skip 3"),
                               ("cost,name\nEUR,\n3,tea", "--skip 2"), ("1,tea,3,9", ""),
                               ("Nr,Ware,Kosten,Preis\n1,tea,3,9", "--skip 1"),
