@@ -24,7 +24,7 @@ static char *real_text(double v)
 
 char *cell_text(json_t *v, bool *is_text)
 {
-    const char *blob = json_text(v, "blob", nullptr), *hex = json_text(v, "text", nullptr);
+    const char *blob = json_string_value(json_object_get(v, "blob")), *hex = json_string_value(json_object_get(v, "text"));
     char *text = hex != nullptr ? sql_text_of_hex(hex) : nullptr;
 
     *is_text = json_is_string(v) || text != nullptr;

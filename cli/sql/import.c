@@ -262,8 +262,8 @@ static int put_number(const struct import *im, const struct column *c, const cha
              comma && point ? "say what it means with --decimal-comma or --decimal-point"
              : comma || point ? (im->decimal != 0 ? "it has the other decimal mark" : comma ? "--decimal-comma reads it" : "--decimal-point reads it")
              : cell_number(text, im->decimal, true, nullptr) ? "it needs more than 64 bits"
-             : im->may_be_foreign && im->imported == 0 ? "if this is a header, use the table's names in it, or add --skip 1"
-                                                       : "correct it, or name it with .nullvalue if it means NULL");
+             : im->named == 0 && im->imported == 0 ? "if this is a title, or a header with other names, --skip N leaves it out"
+                                                   : "correct it, or name it with .nullvalue if it means NULL");
     return CLI_REFUSED;
 }
 

@@ -127,7 +127,7 @@ class TestMeaning(ScriptTest):
                 (",a,b\n0,x,y", ":1: field 1 "), ("b,2026\nx,y", ":1: field 2 "), ("b\nx,y", ":2: expected 1 "))):
             self.assert_stops(cause, "a TEXT, b TEXT", data, options)
         self.assert_stops(":2: .*header.*--skip 1", "a TEXT, b TEXT", "Title,\nb,a\nx,y")
-        self.assert_stops(":1: .*header.*--skip 1", "a TEXT, b REAL", "Ware,Preis\ntea,3")
+        self.assert_stops(":1: .*header.*--skip", "a TEXT, b REAL", "Ware,Preis\ntea,3")
         self.assert_stops("header.* column b .*--skip 1", "a TEXT, b DATE", "Ware,Tag\ntea,2026-01-02\nrum,")
 
     def test_what_is_no_number_stops_the_import(self):
