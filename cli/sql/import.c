@@ -301,15 +301,21 @@ static int put_field(struct import *im, unsigned i, struct buf *to)
     return rc;
 }
 
+/* Every row has to carry the list of columns, so it is left out where the table's own order will do. */
 static void begin_inserts(struct import *im)
 {
+    bool has_list = im->named > 0 && im->all[im->named].name != nullptr;
+
+    for (unsigned i = 0; i < im->named; i++) {
+        has_list |= im->to[i].name != im->all[i].name;
+    }
     put(&im->insert, sql_format("INSERT INTO \"%w\"", im->table));
-    for (unsigned i = 0, n = 0; i < im->named; i++) {
+    for (unsigned i = 0, n = 0; has_list && i < im->named; i++) {
         if (im->to[i].takes != TAKES_NOTHING) {
             put(&im->insert, sql_format("%c\"%w\"", n++ > 0 ? ',' : '(', im->to[i].name));
         }
     }
-    put(&im->insert, format("%s VALUES (", im->named > 0 ? ")" : ""));
+    put(&im->insert, format("%s VALUES (", has_list ? ")" : ""));
 }
 
 static int add_row(struct import *im)
