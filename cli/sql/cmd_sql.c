@@ -14,7 +14,6 @@
 #include "core/wire.h"
 
 #define TIMEOUT_DEFAULT_S 30
-#define TIMEOUT_MAX_S 3600
 
 #define READY_MS 2000
 
@@ -167,7 +166,7 @@ static int run_prompt(struct sql *s)
     return rc == CLI_OK ? sql_prompt(s) : rc;
 }
 
-/* An argument that begins with a command is read as a file would be. */
+/* An argument that begins with a command, after any comments, is read as a file would be. */
 static int run_script(struct sql *s, const char *argument)
 {
     int rc = argument != NULL ? sql_input_text(s, argument) : sql_input_file(s, NULL);
@@ -186,7 +185,7 @@ static int run_input(struct sql *s, const char *argument)
 
     setlocale(LC_CTYPE, "C.UTF-8"); /* what a node takes and sends, whatever the terminal is set to */
     sql_connection_init(s);
-    if (argument != NULL && !sql_is_command(argument)) {
+    if (argument != NULL && !sql_is_command(sql_skip(argument))) {
         rc = run_statements(s, argument);
     } else if (argument == NULL && isatty(STDIN_FILENO)) {
         rc = run_prompt(s);
@@ -213,12 +212,25 @@ static int run(struct sql *s, const struct args *a)
     return rc;
 }
 
+/* SQL that begins with a comment looks like an option, unless a blank stands before it. */
+static char **without_false_option(int argc, char **argv)
+{
+    static char *sql; /* it lives as long as the command */
+
+    for (int i = 1; i < argc && sql == nullptr; i++) {
+        if (strncmp(argv[i], "--", 2) == 0 && (argv[i][2] == ' ' || strchr(argv[i], '\n') != nullptr)) {
+            argv[i] = sql = format(" %s", argv[i]);
+        }
+    }
+    return argv;
+}
+
 int cmd_sql(int argc, char **argv)
 {
     struct sql s = {.timeout_s = TIMEOUT_DEFAULT_S, .bail = true, .interrupt = -1};
     const char *wrong;
     struct args a;
-    int rc = args_parse(&a, argc, argv,
+    int rc = args_parse(&a, argc, without_false_option(argc, argv),
                         ARG_ONE_WORD | ARG_MAY_WORD | ARG_NODE | ARG_TIMEOUT | ARG_WHERE |
                             ARG_DATABASE | ARG_OUTPUT | ARG_FORM | ARG_AT,
                         "sql", usage);
@@ -230,7 +242,7 @@ int cmd_sql(int argc, char **argv)
     if (args_timeout(&a, "sql", &s.timeout_s) != CLI_OK) {
         return CLI_USAGE;
     }
-    if (s.timeout_s > TIMEOUT_MAX_S) {
+    if (s.timeout_s > SQL_TIMEOUT_MAX_S) {
         complain("sql: --timeout must be at most an hour");
         return CLI_USAGE;
     }

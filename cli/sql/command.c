@@ -3,10 +3,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/param.h>
 
 #include "cli/sql/sql.h"
 
-#define WORDS_MAX 10
+#define WORDS_MAX 64
 #define DEPTH_MAX 16 /* of files that read files */
 #define BLANKS " \t\r"
 
@@ -28,6 +29,9 @@ static const char help[] =
     "  .nullvalue TEXT               what is shown for NULL\n"
     "  .bail on|off                  off: a file continues after an error\n"
     "  .timer on|off                 show how long statements take\n"
+    "  .echo on|off                  show each line of a file before it runs\n"
+    "  .print TEXT                   show that text\n"
+    "  .timeout MILLISECONDS         let statements wait at least that long\n"
     "  .help               \\?        this text\n"
     "  .quit               \\q        or exit, or Ctrl-D\n"
     "\n"
@@ -47,7 +51,7 @@ static int set_mode(struct sql *s, char **words)
 {
     if (words[0] == NULL) {
         printf("%s; the modes are " SQL_MODES "\n", sql_mode_name(s->style.mode));
-    } else if (!sql_set_mode(&s->style, words[0])) {
+    } else if (!sql_set_mode(&s->style, sql_is(words[0], "column") ? "table" : words[0])) {
         complain("no such mode; the modes are " SQL_MODES);
         return CLI_REFUSED;
     }
@@ -71,6 +75,33 @@ static int set_flag(bool *flag, const char *command, const char *word)
 static int set_timer(struct sql *s, char **words)
 {
     return set_flag(&s->timer, ".timer", words[0]);
+}
+
+static int set_echo(struct sql *s, char **words)
+{
+    return set_flag(&s->echo, ".echo", words[0]);
+}
+
+/* The shell's is only the wait for a lock. Ours limits the whole statement, so it never shrinks. */
+static int set_timeout(struct sql *s, char **words)
+{
+    unsigned ms;
+
+    if (!parse_number(words[0], 0, INT32_MAX, &ms)) {
+        complain("usage: .timeout MILLISECONDS");
+        return CLI_REFUSED;
+    }
+    s->timeout_s = MAX(s->timeout_s, MIN((ms + 999) / 1000, SQL_TIMEOUT_MAX_S));
+    return CLI_OK;
+}
+
+static int print(struct sql *s, char **words)
+{
+    for (char **word = words; *word != nullptr; word++) {
+        sql_write(s, format("%s%s", word > words ? " " : "", *word));
+    }
+    fputc('\n', s->out);
+    return sql_flush(s);
 }
 
 static int set_bail(struct sql *s, char **words)
@@ -142,6 +173,7 @@ static const struct command
     {".bail", set_bail, 1, 1, " on|off"},
     {".databases", sql_databases, 0, 0, ""},
     {".dump", sql_dump, 0, 1, " [TABLE]"},
+    {".echo", set_echo, 1, 1, " on|off"},
     {".exit", NULL, 0, 0, ""},
     {".headers", set_headers, 1, 1, " on|off"},
     {".help", show_help, 0, 1, ""},
@@ -149,11 +181,13 @@ static const struct command
     {".indexes", sql_indexes, 0, 1, " [TABLE]"},
     {".mode", set_mode, 0, 1, " [MODE]"},
     {".nullvalue", set_null, 1, 1, " TEXT"},
+    {".print", print, 0, WORDS_MAX, " TEXT"},
     {".quit", NULL, 0, 0, ""},
     {".read", read_file, 1, 1, " FILE"},
     {".schema", sql_schema, 0, 1, " [TABLE]"},
     {".separator", set_separator, 1, 2, " COLUMN [ROW]"},
     {".tables", sql_tables, 0, 1, " [PATTERN]"},
+    {".timeout", set_timeout, 1, 1, " MILLISECONDS"},
     {".timer", set_timer, 1, 1, " on|off"},
     {"\\?", show_help, 0, 0, ""},
     {"\\d", sql_describe, 0, 1, " [TABLE]"},
@@ -191,14 +225,14 @@ const char *sql_command_name(size_t i)
 /* As in the sqlite3 shell, a dot command may be cut short while it is the only one so: .tab */
 static const struct command *find(const char *name)
 {
+    /* Released abbreviations, which other commands share. */
+    static const char *const kept[][2] = {{".s", ".schema"}, {".h", ".help"},    {".he", ".help"},   {".e", ".exit"},
+                                          {".ti", ".timer"}, {".tim", ".timer"}, {".time", ".timer"}};
     const struct command *found = NULL;
     unsigned n = 0;
 
-    /* Released abbreviations, which other commands share. */
-    if (strcmp(name, ".s") == 0) {
-        name = ".schema";
-    } else if (strcmp(name, ".h") == 0 || strcmp(name, ".he") == 0) {
-        name = ".help";
+    for (size_t i = 0; i < COUNT(kept); i++) {
+        name = strcmp(name, kept[i][0]) == 0 ? kept[i][1] : name;
     }
     for (const struct command *c = commands; c < commands + COUNT(commands); c++) {
         if (strcasecmp(c->name, name) == 0) {
@@ -267,7 +301,7 @@ static bool takes_characters(const char *line)
     const struct command *c = find(name);
 
     free(name);
-    return c != NULL && (c->run == set_separator || c->run == set_null);
+    return c != NULL && (c->run == set_separator || c->run == set_null || c->run == print);
 }
 
 /* Cuts line into words, and returns how many; -1 after a complaint. */

@@ -1,7 +1,10 @@
 /* .dump: one snapshot of the database as SQL, in the form of the sqlite3 shell, so that both can
- * load it. Every value keeps its type and its bytes. */
+ * load it. Every value keeps its type and its bytes, whichever encoding the database has that loads it. */
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
+
+#include <sodium.h>
 
 #include "cli/sql/sql.h"
 
@@ -20,38 +23,89 @@
     "(SELECT 1 FROM main.sqlite_schema WHERE sql LIKE '%%AUTOINCREMENT%%')) "                      \
     "ORDER BY type <> 'table', type = 'trigger', name GLOB 'sqlite_*', rowid"
 
-/* Takes text over. */
-static void put(const struct sql *s, char *text)
-{
-    char *shown = s->to_terminal ? sql_visible(text, true) : NULL;
+/* A table's columns, without generated ones, which an INSERT does not take; the same for a SELECT; and a name for
+ * its rowid, if that is no column. SQLite would spoil some UTF-16 in converting it, so such texts come as digits. */
+#define COLUMNS                                                                                    \
+    "WITH t(n) AS (VALUES (%Q)) SELECT group_concat(printf('\"%%w\"', name)), "                    \
+    "group_concat(replace(iif(hex('a') = '61', '@', 'iif(typeof(@) = ''text'', hex(@), @)'), '@', " \
+    "printf('\"%%w\"', name))), hex('a'), (SELECT column1 FROM (VALUES ('rowid'), ('_rowid_'), ('oid')) " \
+    "WHERE column1 NOT IN (SELECT lower(name) FROM pragma_table_xinfo(n, 'main')) AND n NOT GLOB 'sqlite_*' " \
+    "AND NOT (SELECT wr FROM pragma_table_list(n) WHERE schema = 'main') "                         \
+    "AND (SELECT max(pk) > 0 FROM pragma_table_info(n, 'main')) = "                                \
+    "EXISTS (SELECT 1 FROM pragma_index_list(n, 'main') WHERE origin = 'pk')) FROM t, pragma_table_info(n, 'main')"
 
-    fputs(shown != NULL ? shown : text, s->out);
-    free(shown);
-    free(text);
+enum encoding { UTF8, UTF16LE, UTF16BE };
+static const char *const encodings[] = {"UTF-8", "UTF-16LE", "UTF-16BE"};
+static const char *const letters[] = {"61", "6100", "0061"}; /* hex('a') */
+
+struct source
+{
+    const char *name, *columns, *rowid; /* rowid: NULL, or the name of each row's first value */
+    enum encoding encoding;
+    json_int_t next; /* the rowid that an INSERT gets by itself */
+};
+
+/* The digits of a text in another encoding, malloc'd; NULL: it is not valid Unicode. */
+static char *recode(const char *hex, enum encoding from, enum encoding to)
+{
+    size_t n = strlen(hex) / 2, room = 2 * n;
+    char *bytes = must(calloc(3 * n + 1, 1)), *in = bytes, *start = bytes + n, *out = start, *digits = nullptr;
+    iconv_t converter;
+
+    sodium_hex2bin((unsigned char *)bytes, n, hex, 2 * n, nullptr, nullptr, nullptr);
+    if ((from == UTF8) == (to == UTF8)) {
+        swab(bytes, start, (ssize_t)n);
+        digits = sql_hex(from == to ? bytes : start, n);
+    } else if ((intptr_t)(converter = iconv_open(encodings[to], encodings[from])) != -1) {
+        digits = iconv(converter, &in, &n, &out, &room) != (size_t)-1 ? sql_hex(start, (size_t)(out - start)) : nullptr;
+        iconv_close(converter);
+    }
+    free(bytes);
+    return digits;
 }
 
-/* A reader drops the CR of CR LF, even inside a string. */
-static char *text_literal(const char *text)
+/* CAST reads bytes in the encoding of the database that loads them. Where they have no form in it, the load must
+ * fail, and a bad JSON path is the one error whose words an expression can choose. */
+static char *bytes_literal(const char *hex, enum encoding from)
 {
-    char *hex, *literal;
+    char *cases = format("CASE hex('a')"), *literal;
 
-    if (strchr(text, '\r') == NULL) {
-        return sql_format("%Q", text);
+    for (enum encoding to = UTF8; to <= UTF16BE; to++) {
+        char *digits = recode(hex, from, to), *before = cases;
+
+        cases = digits != nullptr ? format("%s WHEN '%s' THEN X'%s'", before, letters[to], digits) : format("%s", before);
+        free(before);
+        free(digits);
     }
-    hex = sql_hex(text, strlen(text));
-    literal = format("CAST(X'%s' AS TEXT)", hex);
-    free(hex);
+    literal = format("CAST(%s ELSE json_extract(0,'invalid Unicode needs a %s database') END AS TEXT)", cases,
+                     encodings[from]);
+    free(cases);
     return literal;
 }
 
-static char *literal_of(json_t *v)
+/* No string holds U+FFFE or U+FFFF, which SQLite turns into U+FFFD on their way to UTF-16. A CR is spelled out,
+ * because the sqlite3 shell drops that of CR LF even inside a string. */
+static char *text_literal(const char *hex, enum encoding encoding)
 {
-    const char *hex = json_text(v, "text", NULL);
-    char *text, *literal;
+    char *digits = recode(hex, encoding, UTF8), *text = digits != nullptr ? sql_text_of_hex(digits) : nullptr, *literal;
 
-    if (json_is_string(v)) {
-        return text_literal(json_string_value(v));
+    if (text == nullptr || strstr(text, "\uFFFE") != nullptr || strstr(text, "\uFFFF") != nullptr) {
+        literal = bytes_literal(hex, encoding);
+    } else if (strchr(text, '\r') != nullptr) {
+        text = sql_replace(sql_replace(text, "\\", "\\b"), "\r", "\\r");
+        literal = sql_format("replace(replace(%Q,'\\r',char(13)),'\\b','\\')", text);
+    } else {
+        literal = sql_format("%Q", text);
     }
+    free(digits);
+    free(text);
+    return literal;
+}
+
+static char *literal_of(json_t *v, enum encoding encoding)
+{
+    char *text, *hex, *literal;
+
     if (json_is_real(v)) {
         return sql_exact_real(json_real_value(v));
     }
@@ -61,43 +115,59 @@ static char *literal_of(json_t *v)
     if (json_object_get(v, "blob") != NULL) {
         return format("X'%s'", json_text(v, "blob", ""));
     }
-    if (hex == NULL) {
-        text = sql_value(v);
+    if (json_object_get(v, "text") != nullptr && encoding == UTF8) {
+        return text_literal(json_text(v, "text", ""), UTF8);
+    }
+    text = sql_value(v);
+    if (!json_is_string(v) && json_object_get(v, "text") == nullptr) {
         return text != NULL ? text : format("NULL");
     }
-    text = sql_text_of_hex(hex);
-    literal = text != NULL ? text_literal(text) : format("CAST(X'%s' AS TEXT)", hex);
+    hex = encoding == UTF8 ? sql_hex(text, strlen(text)) : nullptr;
+    literal = text_literal(hex != nullptr ? hex : text, encoding);
+    free(hex);
     free(text);
     return literal;
 }
 
-static void put_rows(struct sql *s, json_t *page, void *table)
+/* A full-text index may refer to rowids, so a row that would get another one names its own. */
+static void put_rows(struct sql *s, json_t *page, void *data)
 {
-    json_t *rows = json_object_get(page, "rows"), *row, *v;
-    size_t i, j;
+    json_t *rows = json_object_get(page, "rows"), *row;
+    struct source *t = data;
+    size_t i;
 
     json_array_foreach(rows, i, row) {
-        put(s, sql_format("INSERT INTO \"%w\" VALUES(", json_string_value(table)));
-        json_array_foreach(row, j, v) {
-            fputs(j > 0 ? "," : "", s->out);
-            put(s, literal_of(v));
+        json_t *rowid = json_array_get(row, 0);
+        bool names_rowid = t->rowid != nullptr && (!json_is_integer(rowid) || json_integer_value(rowid) != t->next);
+        size_t first = t->rowid != nullptr && !names_rowid;
+
+        sql_write(s, sql_format(names_rowid ? "INSERT INTO \"%w\"(%s,%s) VALUES(" : "INSERT INTO \"%w\" VALUES(",
+                              t->name, t->rowid, t->columns));
+        for (size_t j = first; j < json_array_size(row); j++) {
+            fputs(j > first ? "," : "", s->out);
+            sql_write(s, literal_of(json_array_get(row, j), t->encoding));
         }
         fputs(");\n", s->out);
+        t->next = json_is_integer(rowid) ? json_integer_value(rowid) + 1 : INT64_MIN;
     }
 }
 
-/* Without generated columns, which an INSERT does not take. */
-static int dump_rows(struct sql *s, json_t *table)
+static int dump_rows(struct sql *s, const char *name)
 {
-    struct sql_batch b = {.read = put_rows, .data = table};
-    json_t *result;
-    int rc = sql_query(s, sql_format("SELECT group_concat(printf('\"%%w\"', name)) FROM "
-                                     "pragma_table_info(%Q, 'main')", json_string_value(table)), &result);
-    const char *columns = json_string_value(json_array_get(json_array_get(json_object_get(result, "rows"), 0), 0));
+    struct source t = {.name = name, .next = 1};
+    struct sql_batch b = {.read = put_rows, .data = &t};
+    const char *selected = nullptr, *letter = "";
+    json_t *result, *rowid = nullptr;
+    int rc = sql_query(s, sql_format(COLUMNS, name), &result);
 
     if (rc == CLI_OK) {
-        char *text = sql_format("SELECT %s FROM main.\"%w\" NOT INDEXED", columns, json_string_value(table));
+        char *text;
 
+        json_unpack(result, "{s:[[ssso]]}", "rows", &t.columns, &selected, &letter, &rowid);
+        t.rowid = json_string_value(rowid);
+        t.encoding = strcmp(letter, letters[UTF16LE]) == 0 ? UTF16LE : strcmp(letter, letters[UTF16BE]) == 0 ? UTF16BE : UTF8;
+        text = sql_format("SELECT %s%s%s FROM main.\"%w\" NOT INDEXED", t.rowid, t.rowid != nullptr ? "," : "",
+                          selected, name);
         sql_batch_add(&b, text, 0);
         free(text);
         rc = sql_batch_send(s, &b);
@@ -106,18 +176,10 @@ static int dump_rows(struct sql *s, json_t *table)
     return rc;
 }
 
-/* The text of a view or an index may end inside a comment. */
+/* The sqlite3 shell drops one CR of a line's end, and so does load.c where there are two. */
 static void put_statement(const struct sql *s, const char *sql)
 {
-    struct sql_scan scan = {0};
-    char *ended = format("%s;", sql);
-    bool is_whole = sql_scan(&scan, ended) > 0;
-
-    for (const char *end; (end = strstr(sql, "\r\n")) != NULL; sql = end + 1) {
-        put(s, format("%.*s\r\r", (int)(end - sql), sql)); /* a reader drops one of them */
-    }
-    put(s, format("%s%s;\n", sql, is_whole ? "" : scan.closer == '*' ? "*/" : "\n"));
-    free(ended);
+    sql_write(s, sql_replace(format("%s%s\n", sql, sql_ending(sql)), "\r\n", "\r\r\n"));
 }
 
 static int dump_object(struct sql *s, json_t *object, bool *writes_schema)
@@ -130,9 +192,9 @@ static int dump_object(struct sql *s, json_t *object, bool *writes_schema)
         return CLI_REFUSED;
     }
     if (sql_is(sql, "CREATE VIRTUAL TABLE")) {
-        put(s, sql_format("%sINSERT INTO sqlite_schema(type,name,tbl_name,rootpage,sql)"
-                          "VALUES('table',%Q,%Q,0,%Q);\n",
-                          *writes_schema ? "" : "PRAGMA writable_schema=ON;\n", name, name, sql));
+        sql_write(s, sql_format("%sINSERT INTO sqlite_schema(type,name,tbl_name,rootpage,sql)"
+                              "VALUES('table',%Q,%Q,0,%Q);\n",
+                              *writes_schema ? "" : "PRAGMA writable_schema=ON;\n", name, name, sql));
         *writes_schema = true;
         return CLI_OK;
     }
@@ -143,15 +205,31 @@ static int dump_object(struct sql *s, json_t *object, bool *writes_schema)
     } else {
         put_statement(s, sql);
     }
-    return strcmp(type, "table") == 0 ? dump_rows(s, json_array_get(object, 0)) : CLI_OK;
+    return strcmp(type, "table") == 0 ? dump_rows(s, name) : CLI_OK;
 }
 
-static int dump_objects(struct sql *s, json_t *objects)
+/* Applications count their migrations in user_version. */
+static int dump_header(struct sql *s)
+{
+    json_t *result;
+    int rc = sql_query(s, format("SELECT iif(user_version, 'PRAGMA user_version=' || user_version || ';\n', '') || "
+                                 "iif(application_id, 'PRAGMA application_id=' || application_id || ';\n', '') "
+                                 "FROM pragma_user_version, pragma_application_id"), &result);
+    const char *text = "";
+
+    json_unpack(result, "{s:[[s]]}", "rows", &text);
+    fputs(text, s->out);
+    json_decref(result);
+    return rc;
+}
+
+static int dump_objects(struct sql *s, json_t *objects, bool is_whole)
 {
     bool writes_schema = false;
-    int rc = CLI_OK, printed;
+    int rc, printed;
 
     fputs("PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n", s->out);
+    rc = is_whole ? dump_header(s) : CLI_OK;
     for (size_t i = 0; rc == CLI_OK && i < json_array_size(objects); i++) {
         rc = dump_object(s, json_array_get(objects, i), &writes_schema);
     }
@@ -177,7 +255,7 @@ int sql_dump(struct sql *s, char **words)
         rc = CLI_REFUSED;
     }
     if (rc == CLI_OK) {
-        rc = dump_objects(s, json_object_get(result, "rows"));
+        rc = dump_objects(s, json_object_get(result, "rows"), words[0] == NULL);
     }
     if (is_alone) {
         sql_rollback(s);

@@ -156,7 +156,6 @@ int sql_file_more(struct sql *s, struct sql_file *f)
     return decode(f);
 }
 
-/* As in the sqlite3 shell, CR LF is a line's end even inside a string. */
 char *sql_file_line(struct sql_file *f, size_t *n)
 {
     size_t left = f->bytes.len - f->at;
@@ -175,6 +174,7 @@ char *sql_file_line(struct sql_file *f, size_t *n)
     f->at += *n + (end != NULL);
     f->searched = 0;
     *n -= *n > 0 && start[*n - 1] == '\r';
+    f->line_end = end == nullptr ? "" : start[*n] == '\r' ? "\r\n" : "\n";
     start[*n] = '\0';
     return start;
 }

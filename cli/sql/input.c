@@ -84,6 +84,12 @@ static int send_statement(struct sql *s, struct sql_input *in, const char *text)
     return rc;
 }
 
+/* Not VACUUM INTO, which makes a file. */
+static bool only_vacuums(const char *text)
+{
+    return sql_is(text, "VACUUM") && *sql_next(sql_is(text, "VACUUM main") ? sql_next(text) : text) == ';';
+}
+
 static int take_statement(struct sql *s, struct sql_input *in, const char *text)
 {
     enum sql_verb verb = sql_verb(text);
@@ -107,12 +113,17 @@ static int take_statement(struct sql *s, struct sql_input *in, const char *text)
                                       "through 'iconv -f windows-1252 -t utf-8'");
         return CLI_USAGE;
     }
+    if (!in->typed && !inside && s->connection.state == SQL_IDLE && only_vacuums(text)) {
+        complain("VACUUM is left out, which changes no data; to shrink the file, run it on a node, in the "
+                 "sqlite3 shell with the extension");
+        return CLI_OK;
+    }
     in->batch.has_dump = in->batch.has_dump || sql_load_is_dump(&in->load);
-    if (!inside || !sql_load(&in->load, &in->batch, text, in->first_line)) {
+    if (!sql_load(&in->load, &in->batch, text, in->first_line, inside)) {
         sql_batch_add(&in->batch, text, in->first_line);
     }
     in->batch.may_commit = inside ? verb == VERB_COMMIT || verb == VERB_RELEASE : !sql_only_reads(text);
-    if (inside && !ends && !in->batch.may_commit && !in->typed && !s->timer && s->bail &&
+    if (inside && !ends && !in->batch.may_commit && !in->typed && !s->timer && !s->echo && s->bail &&
         !sql_batch_is_full(&in->batch)) {
         return CLI_OK;
     }
@@ -147,7 +158,7 @@ static int take_statements(struct sql *s, struct sql_input *in, const char *line
     int rc = CLI_OK;
 
     while (rc == CLI_OK) {
-        const char *text;
+        char *text;
         size_t end, n;
 
         if (!sql_input_waits(in)) {
@@ -158,20 +169,22 @@ static int take_statements(struct sql *s, struct sql_input *in, const char *line
         }
         end = sql_scan(&in->scan, line);
         n = end > 0 ? end : strlen(line);
-        if (in->text.len + n + 2 > SQL_TEXT_MAX) {
+        if (in->text.len + n + 3 > SQL_TEXT_MAX) {
             return refuse(s, in, in->first_line, "a statement may have at most 96 MiB; to load a whole "
                                                  "database, use 'flotilla import'");
         }
         sql_append(&in->text, line, n);
         if (end == 0) {
-            sql_append(&in->text, "\n", 1);
+            sql_append(&in->text, in->had_cr ? "\r\n" : "\n", 1 + in->had_cr);
             return CLI_OK;
         }
         line += n;
-        text = sql_skip((char *)in->text.data);
+        text = must(strdup(sql_skip((char *)in->text.data)));
+        text = in->drops_cr ? sql_replace(text, "\r\n", "\n") : text;
         if (*text != ';') {
             rc = unless_forgiven(s, in, take_statement(s, in, text));
         }
+        free(text);
     }
     if (in->typed) {
         forget(s, line);
@@ -196,10 +209,14 @@ static int take_command(struct sql *s, struct sql_input *in, const char *line)
 static int take_line(struct sql *s, struct sql_input *in, const char *line)
 {
     in->line += !in->typed;
+    if (s->echo && !in->typed) {
+        sql_write(s, format("%s\n", line));
+        fflush(s->out);
+    }
     if (sql_input_waits(in)) {
         return take_statements(s, in, line);
     }
-    if (line[0] == '#') {
+    if (line[0] == '#' || strcmp(line, ".dbconfig defensive off") == 0) { /* of .recover; load.c needs no such right */
         return CLI_OK;
     }
     if (strcmp(line, SQL_DUMP_FAILED) == 0 && !in->typed) {
@@ -259,18 +276,31 @@ int sql_input_text(struct sql *s, const char *text)
 
 /* ---- Files ----------------------------------------------------------------------------------- */
 
+static bool ends_in_quotes(struct sql_scan scan, const char *line)
+{
+    for (size_t n; (n = sql_scan(&scan, line)) > 0;) {
+        line += n;
+    }
+    return scan.closer != 0 && scan.closer != '*';
+}
+
 /* A file whose lines end with CR alone is read as one line, with a CR outside of quotes. */
 static bool has_cr_ends(const char *line)
 {
     char *first = must(strndup(line, strcspn(line, "\r")));
-    bool has_more = strlen(first) + 1 < strlen(line);
-    struct sql_scan scan = {0};
+    bool has_them = strlen(first) + 1 < strlen(line) && !ends_in_quotes((struct sql_scan){0}, first);
 
-    for (size_t at = 0, n; (n = sql_scan(&scan, first + at)) > 0;) {
-        at += n;
-    }
     free(first);
-    return has_more && (scan.closer == 0 || scan.closer == '*');
+    return has_them;
+}
+
+/* CR LF inside a string is data, unless the lines around the string end that way, too. */
+static void note_line_end(struct sql_input *in, const char *line, const char *end)
+{
+    in->had_cr = *end == '\r';
+    if (*end != '\0') {
+        in->drops_cr = in->had_cr && (in->drops_cr || !ends_in_quotes(in->scan, line));
+    }
 }
 
 static int read_more(struct sql *s, struct sql_input *in, struct sql_file *f)
@@ -295,6 +325,7 @@ int sql_input_file(struct sql *s, const char *path)
     }
     sql_input_init(&in, false);
     in.batch.file = path;
+    in.drops_cr = true;
     while (rc == CLI_OK && !in.quit && !(f.ended && f.at == f.bytes.len)) {
         size_t n;
         char *line = sql_file_line(&f, &n);
@@ -307,6 +338,7 @@ int sql_input_file(struct sql *s, const char *path)
             ends_with_cr = true;
             rc = take_lines(s, &in, line, "\r");
         } else {
+            note_line_end(&in, line, f.line_end);
             rc = take_line(s, &in, line);
         }
     }

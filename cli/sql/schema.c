@@ -49,21 +49,23 @@ int sql_indexes(struct sql *s, char **words)
                               pattern(words)));
 }
 
-/* Statements keep their lines; into a file they go as they are, so that they can be run. */
+/* Statements keep their lines; into a file they go as they are, so that they can be run. That is why
+ * the tables that CREATE VIRTUAL TABLE makes by itself are left out. */
 int sql_schema(struct sql *s, char **words)
 {
     json_t *result, *row;
     size_t i;
-    int rc = sql_query(s, sql_format("SELECT sql FROM " OBJECTS " WHERE sql IS NOT NULL AND " NOT_SQLITES
-                                     " AND tbl_name LIKE %Q ORDER BY is_temp, place", pattern(words)),
+    int rc = sql_query(s, sql_format("SELECT sql, name <> %Q AND name IN (SELECT name FROM pragma_table_list "
+                                     "WHERE type = 'shadow') FROM " OBJECTS " WHERE sql IS NOT NULL AND " NOT_SQLITES
+                                     " AND tbl_name LIKE %Q ORDER BY is_temp, place", pattern(words), pattern(words)),
                        &result);
 
     json_array_foreach(json_object_get(result, "rows"), i, row) {
-        char *text = sql_value(json_array_get(row, 0));
-        char *shown = sql_visible(text != NULL ? text : "", true);
+        char *text = must(sql_value(json_array_get(row, 0)));
 
-        fprintf(s->out, "%s;\n", text == NULL || s->to_terminal ? shown : text);
-        free(shown);
+        if (json_integer_value(json_array_get(row, 1)) == 0 || !sql_is_shadow(text)) {
+            sql_write(s, format("%s%s\n", text, sql_ending(text)));
+        }
         free(text);
     }
     json_decref(result);

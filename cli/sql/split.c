@@ -47,6 +47,17 @@ size_t sql_first(const char *text)
     return sql_scan(&(struct sql_scan){0}, text);
 }
 
+const char *sql_ending(const char *sql)
+{
+    const char *last = sql;
+    char open = 0;
+
+    for (const char *p = sql; *p != '\0'; p = sql_token_continue(p, &open)) {
+        last = p;
+    }
+    return open == '*' ? "*/;" : strncmp(last, "--", 2) == 0 ? "\n;" : ";";
+}
+
 /* ROLLBACK [TRANSACTION [name]] TO: is TO among the first words? */
 static bool has_to(const char *word)
 {

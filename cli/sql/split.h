@@ -33,6 +33,9 @@ size_t sql_scan(struct sql_scan *scan, const char *text);
 /* The same from a statement's start. */
 size_t sql_first(const char *text);
 
+/* What ends a statement of sqlite_schema: a view or an index may stop inside a comment. */
+const char *sql_ending(const char *sql);
+
 /* What a statement does to a transaction. ROLLBACK TO is VERB_OTHER. */
 enum sql_verb { VERB_OTHER, VERB_BEGIN, VERB_COMMIT, VERB_ROLLBACK, VERB_SAVEPOINT, VERB_RELEASE };
 enum sql_verb sql_verb(const char *statement);

@@ -23,6 +23,7 @@
 #include "core/moment.h"
 
 #define SQL_TEXT_MAX (96u << 20) /* of a statement; a node takes no more */
+#define SQL_TIMEOUT_MAX_S 3600
 #define SQL_WORD_BYTES 20        /* of a separator and the like, as in the sqlite3 shell */
 #define SQL_MODES "table, box, line, list, tabs, csv, spreadsheet and json"
 #define SQL_DUMP_FAILED "ROLLBACK; -- due to errors"
@@ -72,7 +73,7 @@ struct sql
     FILE *out; /* standard output, which keeps the connection alive while its reader is slow */
     int out_rc; /* for sql_flush */
     bool to_terminal;
-    bool timer;
+    bool timer, echo;
     bool bail;       /* a file ends at its first error */
     bool has_failed; /* one has gone on after an error */
     int interrupt;   /* readable once Ctrl-C was pressed; -1: that ends the program */
@@ -184,6 +185,7 @@ struct sql_file
     size_t at;       /* bytes before it are used up */
     size_t searched; /* from there on, so many are no line's end */
     bool ended;      /* no more will come */
+    const char *line_end; /* of sql_file_line's last line: "\n", "\r\n", or "" */
 };
 
 /* path NULL: standard input. encoding NULL: UTF-8, or UTF-16 with its byte order mark. A mark is dropped.
@@ -203,14 +205,18 @@ struct sql_load
 {
     unsigned opening;       /* how many of a dump's first two statements have come */
     json_t *virtual_tables; /* that wait for their shadow tables: [statement, line]; or NULL */
+    bool follows_virtual;   /* the last statement made a virtual table, or was one of its shadow tables */
 };
 
 /* For every statement. A dump's texts are kept byte for byte, UTF-8 or not. */
 void sql_load_notice(struct sql_load *l, const char *statement);
 bool sql_load_is_dump(const struct sql_load *l);
 
-/* For a statement inside a transaction. True: b has got what stands in its place. */
-bool sql_load(struct sql_load *l, struct sql_batch *b, const char *statement, unsigned long long line);
+/* Is it a CREATE TABLE in the words that FTS or R-Tree use for one of their own? */
+bool sql_is_shadow(const char *statement);
+
+/* True: b has got what stands in the statement's place, which may be nothing. inside: of a transaction. */
+bool sql_load(struct sql_load *l, struct sql_batch *b, const char *statement, unsigned long long line, bool inside);
 
 /* ---- input.c ---- */
 
@@ -223,6 +229,8 @@ struct sql_input
     bool begins; /* the batch begins a transaction */
     struct sql_load load;
     bool typed;
+    bool had_cr;   /* the last line ended with CR LF */
+    bool drops_cr; /* so do the file's own lines, and a CR before LF is no data */
     bool quit; /* a command has ended this input */
 };
 
@@ -298,6 +306,9 @@ char *sql_format(const char *fmt, ...);
 /* Add to a buffer whose limit the caller has checked, with a NUL behind it that does not count. */
 void sql_append(struct buf *to, const char *text, size_t n);
 
+/* With new in the place of each old. Takes text over. Malloc'd. */
+char *sql_replace(char *text, const char *old, const char *new);
+
 bool sql_is_utf8(const char *text, size_t n);
 
 /* Hexadecimal digits of bytes, and back; NULL: those are no text. Malloc'd. */
@@ -316,6 +327,9 @@ void sql_print_string(const char *text, FILE *f);
 /* A value as text, the way SQLite writes it; bytes that are no text as X'00FF'. NULL for NULL.
  * Malloc'd. */
 char *sql_value(json_t *v);
+
+/* Write to s->out, visibly if that is a terminal. Takes text over. */
+void sql_write(const struct sql *s, char *text);
 
 /* Control characters become visible: \n, \x1b. Malloc'd. */
 char *sql_visible(const char *text, bool keep_lines);

@@ -34,6 +34,21 @@ void sql_append(struct buf *to, const char *text, size_t n)
     to->data[to->len] = '\0';
 }
 
+char *sql_replace(char *text, const char *old, const char *new)
+{
+    const char *rest = text;
+    struct buf to;
+
+    buf_init(&to, SIZE_MAX);
+    for (const char *found; (found = strstr(rest, old)) != nullptr; rest = found + strlen(old)) {
+        sql_append(&to, rest, (size_t)(found - rest));
+        sql_append(&to, new, strlen(new));
+    }
+    sql_append(&to, rest, strlen(rest));
+    free(text);
+    return (char *)to.data;
+}
+
 bool sql_is_utf8(const char *text, size_t n)
 {
     json_t *v = json_stringn(text, n);
@@ -150,6 +165,15 @@ char *sql_visible(const char *text, bool keep_lines)
     }
     *to = '\0';
     return out;
+}
+
+void sql_write(const struct sql *s, char *text)
+{
+    char *shown = s->to_terminal ? sql_visible(text, true) : NULL;
+
+    fputs(shown != NULL ? shown : text, s->out);
+    free(shown);
+    free(text);
 }
 
 int sql_width(const char *text)

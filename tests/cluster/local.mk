@@ -64,6 +64,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_operators.py \
     tests/cluster/test_archive.py \
     tests/cluster/test_drain.py \
+    tests/cluster/test_round_trip.py \
     tests/cluster/test_scripts.py \
     tests/cluster/test_sync.py \
     tests/cluster/test_old_disks.py \

@@ -340,7 +340,7 @@ class TestInput(PromptTest):
                 "\\d none": ".tables",
                 f".read {self.files}": "directory", ".import --skip x a t": "usage",
                 ".read /dev/zero": "NUL byte", f".read {endless}": "96 MiB",
-                ".tables" + " a" * 20: "too many arguments"}.items():
+                ".tables" + " a" * 100: "too many arguments"}.items():
             self.assertIn(told, self.run_sql(command, code=REFUSED))
         self.run_sql(text=f".nonsense\n{inserts(1, 1, 1)}", code=REFUSED)
         for command in ("exit", "QUIT;", "\\q", ".quit", ".exit"):

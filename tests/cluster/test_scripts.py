@@ -49,6 +49,40 @@ VARIED = """
 SEARCHES = """INSERT INTO posts(body) VALUES ('runs w3');
     SELECT count(*) FROM "f's"('run w3'); SELECT count(*) FROM outside('w3'); SELECT count(*) FROM bare('w3');
     SELECT count(*) FROM four WHERE four MATCH 'w3'; SELECT * FROM words; SELECT * FROM x WHERE low > 298;"""
+# In the form of sqlite3's .recover, which many builds of the shell cannot run.
+RECOVERED = """{}BEGIN;
+PRAGMA writable_schema = on;
+{}PRAGMA encoding = 'UTF-16le';
+PRAGMA page_size = '1024';
+PRAGMA auto_vacuum = '1';
+PRAGMA user_version = '7';
+PRAGMA application_id = '-5';
+CREATE TABLE sqlite_sequence(name,seq);
+CREATE TABLE a(id INTEGER PRIMARY KEY AUTOINCREMENT, x);
+CREATE TABLE 'f_content'(docid INTEGER PRIMARY KEY, 'c0body');
+INSERT INTO sqlite_schema VALUES('table', 'f', 'f', 0, 'CREATE VIRTUAL TABLE f USING fts3(body)');
+CREATE TABLE 'f_segments'(blockid INTEGER PRIMARY KEY, block BLOB);
+CREATE TABLE 'f_segdir'(level INTEGER,idx INTEGER,start_block INTEGER,leaves_end_block INTEGER,end_block INTEGER,\
+root BLOB,PRIMARY KEY(level, idx));
+CREATE TABLE sqlite_stat1(tbl,idx,stat);
+CREATE TABLE sqlite_stat4(tbl,idx,neq,nlt,ndlt,sample);
+INSERT OR IGNORE INTO 'a'('id', 'x') VALUES (1, replace('a\\nb','\\n', char(10)));
+INSERT OR IGNORE INTO 'a'('id', 'x') VALUES (2, -Inf);
+INSERT OR IGNORE INTO 'a'('id', 'x') VALUES (3, 1.6814159785044312e-307);
+INSERT OR IGNORE INTO 'a'('id', 'x') VALUES (4, '\udcff');
+INSERT OR IGNORE INTO 'f_content'('docid', 'c0body') VALUES (5, 'w');
+INSERT OR IGNORE INTO 'f_segdir'(_rowid_, 'level', 'idx', 'start_block', 'leaves_end_block', 'end_block', 'root') \
+VALUES (1, 0, 0, 0, 0, '0 7', X'00017703050200');
+INSERT OR IGNORE INTO 'sqlite_stat1'(_rowid_, 'tbl', 'idx', 'stat') VALUES (1, 'a', 'i', '4 1');
+INSERT OR IGNORE INTO 'sqlite_stat4'(_rowid_, 'tbl', 'idx', 'neq', 'nlt', 'ndlt', 'sample') \
+VALUES (1, 'a', 'i', '1 1', '0 0', '0 0', X'030009');
+DELETE FROM sqlite_sequence;
+INSERT OR IGNORE INTO 'sqlite_sequence'(_rowid_, 'name', 'seq') VALUES (1, 'a', 9);
+CREATE INDEX i ON a(x);
+CREATE VIEW v AS SELECT * FROM f;
+PRAGMA writable_schema = off;
+COMMIT;
+"""
 
 
 # ---- Fixture ------------------------------------------------------------------
@@ -185,6 +219,30 @@ class TestScripts(ScriptTest):
         for broken in "DELETE FROM t \0WHERE 0\n;", "DELETE\nFROM t \0WHERE 0\n;", script.encode("utf-16-be"):
             self.assertIn(b"NUL", self.feed(broken, code=REFUSED).stderr)
 
+    def test_cr_lf_in_a_string_is_data_unless_the_lines_end_so(self):
+        select = "SELECT hex('a\r\nb\r\r\n');"
+        for script, wanted in ((f"{select}\n", ["610D0A620D0D0A"]), (f"SELECT 1;\n{select}", ["1", "610D0A620D0D0A"]),
+                               (f"SELECT 1;\n{select} {select}\n", ["1", "610D0A620D0D0A", "610D0A620D0D0A"]),
+                               (f"SELECT 1;\n{select}\r\n", ["1", "610A620D0A"])):
+            self.assertEqual(self.feed(script, "-o", "list").stdout.decode().split(), wanted, script)
+            if "\r\n" not in script.replace(select, ""):
+                self.assertEqual(self.feed(script.replace("\n", "\r\n"), "-o", "list").stdout.decode().split(), wanted)
+
+    def test_the_commands_of_the_shell_s_scripts(self):
+        self.compare(".timeout 5000\n.mode list\n.headers on\n.print\n.print it's 'a  b' \"c\\td\" 1 2 3 4 5 6 7 8;\n"
+                     "CREATE TABLE p(x);\nVACUUM;\nvacuum main;\nBEGIN;\n.echo on\nSELECT 1;\nSELECT\n2;\n.echo off\n"
+                     "INSERT INTO p VALUES (3);\nCOMMIT;\n.time off\n.e\nnonsense;\n")
+        self.assertEqual(self.feed(".mode column\nSELECT 1 AS a, 2 AS b;", "-o", "csv").stdout, b"a  b\n1  2\n")
+        for script in ("VACUUM INTO 'copy.db';", "BEGIN; VACUUM; COMMIT;", ".mode insert", ".timeout soon",
+                       ".dbconfig enable_trigger off"):
+            self.feed(script, code=REFUSED)
+
+    def test_an_argument_may_begin_with_a_comment(self):
+        for comment in "-- a\n", "--\n", "--node=2\n", "-- a\n.mode list\n":
+            self.assertEqual(self.feed("", comment + "SELECT 7", "-o", "list").stdout, b"7\n")
+        self.feed("", "-- an empty migration")
+        self.feed("", "--nonsense", code=USAGE)
+
     def test_every_role_may_ask_every_pragma_that_only_reads(self):
         names = {name.decode() for name, in self.rows("PRAGMA pragma_list")}
         acting, token = {"optimize", "incremental_vacuum", "wal_checkpoint"}, self.token("read")
@@ -217,6 +275,38 @@ class TestDumps(ScriptTest):
             self.assert_same(oracle)
             self.assert_same(copy)
             self.assertEqual(self.feed(SEARCHES, "-o", "list").stdout, in_shell(oracle, SEARCHES).stdout)
+
+    def test_schemas_of_each_shell_and_our_own(self):
+        renamed = "CREATE VIRTUAL TABLE old USING fts5(a); ALTER TABLE old RENAME TO new;"
+        alike = 'CREATE TABLE "my_data"(id INTEGER PRIMARY KEY, block BLOB); CREATE VIEW c AS SELECT 1 -- one\n;'
+        for program in SHELLS:
+            for end in renamed, "VACUUM;":
+                oracle = self.fresh()
+                in_shell(oracle, alike + VARIED + end, program)
+                wanted = sorted(set(content(oracle)) - {"sqlite_stat1"})
+                schema = in_shell(oracle, ".schema", program).stdout
+                for _ in "theirs", "ours":
+                    self.feed(schema)
+                    self.assertEqual(sorted(set(content(self.cluster[1].db(self.database))) - {"sqlite_stat1"}), wanted)
+                    self.feed(SEARCHES)
+                    schema = self.feed(".schema").stdout
+                    self.assertEqual(in_shell(self.fresh(), schema, program).stderr, b"")
+
+    def test_what_recover_writes(self):
+        for first, keys in ("", ""), (".dbconfig defensive off\n", "PRAGMA foreign_keys = off;\n"):
+            self.fresh()
+            self.feed(RECOVERED.format(first, keys).encode(errors="surrogateescape"))
+            self.assertEqual(self.rows("SELECT x FROM a"), [(b"a\nb",), (-math.inf,), (1.6814159785044312e-307,), (b"\xff",)])
+            self.assertEqual(self.rows("SELECT f.rowid, * FROM f('w'), pragma_user_version, pragma_application_id, "
+                                       "(SELECT seq FROM sqlite_sequence), (SELECT stat FROM sqlite_stat1)"),
+                             [(5, b"w", 7, -5, 9, b"4 1")])
+
+    def test_a_dump_by_python(self):
+        oracle = self.fresh()
+        with contextlib.closing(sqlite3.connect(oracle)) as db:
+            db.executescript("CREATE TABLE a(x,\r\ny DEFAULT '\r\n'); INSERT INTO a(x) VALUES ('one\r\ntwo\r\r\n\r')")
+            self.feed("\n".join(db.iterdump()))
+        self.assert_same(oracle)
 
     def test_the_forms_of_new_shells(self):
         self.feed(DUMP.format(r"""INSERT INTO t VALUES(1,unistr('\u000a\\\00e9\+0020ac\U0001f600'));

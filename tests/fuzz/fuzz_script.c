@@ -1,6 +1,7 @@
 /* A file for `flotilla sql` (cli/sql/), read as a script and as a sheet.
  *
  *  - read line by line, a statement ends where sqlite3_complete() says
+ *  - a statement of a schema is whole with its ending
  *  - a statement of a dump is replaced by whole statements
  *  - a row that is taken is UTF-8 in each field, whatever the file's encoding
  *  - a field that is taken as a number becomes SQL that is only a number */
@@ -54,6 +55,15 @@ static void check_ends(const char *text)
     free(copy);
 }
 
+static void check_ending(const char *text)
+{
+    char *ended = format("SELECT %s%s", text, sql_ending(text));
+    struct sql_scan scan = {0};
+
+    REQUIRE(sql_scan(&scan, ended) > 0 || (scan.closer != 0 && scan.closer != '*')); /* no schema ends in quotes */
+    free(ended);
+}
+
 static void check_dump(const char *text)
 {
     struct sql_load load = {0};
@@ -62,7 +72,7 @@ static void check_dump(const char *text)
         char *statement = must(strndup(text, n));
 
         sql_load_notice(&load, sql_skip(statement));
-        sql_load(&load, NULL, sql_skip(statement), 1);
+        sql_load(&load, NULL, sql_skip(statement), 1, n % 8 != 0 || sql_load_is_dump(&load));
         free(statement);
     }
     json_decref(load.virtual_tables);
@@ -109,6 +119,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 
     cli_quiet = true;
     check_ends(text);
+    check_ending(text);
     check_dump(text);
     check_sheet(data, n);
     free(text);
