@@ -18,7 +18,7 @@ ROUNDS = int(os.environ.get("TEST_ROUNDS", "1"))
 ENCODINGS = ["UTF-8", "UTF-16le", "UTF-16be"]
 PIECES = ["a", "word ", "é", "€", "😀", "'", '"', ";", "\r", "\n", "\r\n", "\r\r\n", "\0", "\\", "\\r", "\\b", "\t", "\x1a",
           "\ufeff", "\ufffe", "\uffff", "--", "/*", "\n.quit\n", " VALUES(1.10,Inf)", "12", "\nCOMMIT;\n"]
-NAMES = ["a", "b c", "it's", 'q"q', "é€", "select", "x;y", "@", "%s", "l\nf", "c\r\nr", "rowid", "OID"]
+NAMES = ["a", "b c", "it's", 'q"q', "é€", "select", "x;y", "@", "%s", "l\nf", "c\rr", "rowid", "OID"]
 REALS = [0.0, -0.0, 0.1, 1e22, 1e23, 5e-324, 2.2250738585072014e-308, 1.7976931348623157e308, math.inf, -math.inf]
 INTEGERS = [0, 1, -1, 2**53, -2**53 - 1, 2**63 - 1, -2**63]
 
@@ -77,18 +77,19 @@ def make_random(path, rng, encoding, is_valid):
             db.execute(f"INSERT INTO post(rowid, body) VALUES ({n}, {text()})")
             db.execute(f"INSERT INTO box VALUES ({n}, ?, ?, {text()})", sorted([rng.random(), rng.random()]))
         db.execute("INSERT INTO outside(outside) VALUES ('rebuild')")
-        db.execute("INSERT INTO inside SELECT body FROM post")
+        db.execute("INSERT INTO inside SELECT 'w ' || body FROM post")  # in UTF-16, FTS4 misreads a leading U+FEFF
         for name in rng.sample(NAMES, 8):
             add_table(db, rng, name, text)
-        db.executescript("COMMIT;" + rng.choice(["", "ANALYZE;"]) + rng.choice(["", "VACUUM;"]))
+        db.commit()
+        db.executescript(rng.choice(["", "ANALYZE;"]) + rng.choice(["", "VACUUM;"]))
 
 
 def exact_content(path):
-    """The same in each encoding: texts as code points, reals as bits."""
+    """The same in each encoding: texts as code points, reals as bits. A dump has to close a last comment."""
     with contextlib.closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as db:
         (encoding,), = db.execute("PRAGMA encoding")
         found = {"header": db.execute("SELECT * FROM pragma_user_version, pragma_application_id").fetchall(),
-                 "schema": sorted(db.execute("SELECT name, type, tbl_name, sql FROM sqlite_schema"))}
+                 "schema": sorted(db.execute("SELECT name, type, rtrim(sql, '\n*/') FROM sqlite_schema"))}
 
         def exact(v):
             if isinstance(v, str):

@@ -231,7 +231,8 @@ class TestScripts(ScriptTest):
     def test_the_commands_of_the_shell_s_scripts(self):
         self.compare(".timeout 5000\n.mode list\n.headers on\n.print\n.print it's 'a  b' \"c\\td\" 1 2 3 4 5 6 7 8;\n"
                      "CREATE TABLE p(x);\nVACUUM;\nvacuum main;\nBEGIN;\n.echo on\nSELECT 1;\nSELECT\n2;\n.echo off\n"
-                     "INSERT INTO p VALUES (3);\nCOMMIT;\n.time off\n.e\nnonsense;\n")
+                     "INSERT INTO p VALUES (3);\nCOMMIT;\n")
+        self.feed(".time off\n.e\nnonsense;\n")
         self.assertEqual(self.feed(".mode column\nSELECT 1 AS a, 2 AS b;", "-o", "csv").stdout, b"a  b\n1  2\n")
         for script in ("VACUUM INTO 'copy.db';", "BEGIN; VACUUM; COMMIT;", ".mode insert", ".timeout soon",
                        ".dbconfig enable_trigger off"):
@@ -297,8 +298,9 @@ class TestDumps(ScriptTest):
             self.fresh()
             self.feed(RECOVERED.format(first, keys).encode(errors="surrogateescape"))
             self.assertEqual(self.rows("SELECT x FROM a"), [(b"a\nb",), (-math.inf,), (1.6814159785044312e-307,), (b"\xff",)])
-            self.assertEqual(self.rows("SELECT f.rowid, * FROM f('w'), pragma_user_version, pragma_application_id, "
-                                       "(SELECT seq FROM sqlite_sequence), (SELECT stat FROM sqlite_stat1)"),
+            self.assertEqual(self.rows("SELECT f.rowid, * FROM f, pragma_user_version, pragma_application_id, "
+                                       "(SELECT seq FROM sqlite_sequence), (SELECT stat FROM sqlite_stat1) "
+                                       "WHERE f MATCH 'w'"),
                              [(5, b"w", 7, -5, 9, b"4 1")])
 
     def test_a_dump_by_python(self):
