@@ -182,8 +182,8 @@ static void complain_at(const struct sending *g, const struct sql_request *r, si
     }
     sql_complain(r, place);
     free(place);
-    if (g->b->has_dump && r->why != NULL && sql_failed_with(r, "sql_error") && strstr(r->why, "already exists") == NULL &&
-        strstr(r->why, "invalid Unicode needs") == nullptr) {
+    if (g->b->has_dump && r->why != NULL && sql_failed_with(r, "sql_error") &&
+        strstr(r->why, "already exists") == NULL && strstr(r->why, "invalid Unicode needs") == NULL) {
         complain("a dump may need a newer SQLite than the node has: compare SELECT sqlite_version()");
     }
 }

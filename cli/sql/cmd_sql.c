@@ -217,8 +217,8 @@ static char **without_false_option(int argc, char **argv)
 {
     static char *sql; /* it lives as long as the command */
 
-    for (int i = 1; i < argc && sql == nullptr; i++) {
-        if (strncmp(argv[i], "--", 2) == 0 && (argv[i][2] == ' ' || strchr(argv[i], '\n') != nullptr)) {
+    for (int i = 1; i < argc && sql == NULL; i++) {
+        if (strncmp(argv[i], "--", 2) == 0 && (argv[i][2] == ' ' || strchr(argv[i], '\n') != NULL)) {
             argv[i] = sql = format(" %s", argv[i]);
         }
     }

@@ -51,7 +51,7 @@ static int set_mode(struct sql *s, char **words)
 {
     if (words[0] == NULL) {
         printf("%s; the modes are " SQL_MODES "\n", sql_mode_name(s->style.mode));
-    } else if (!sql_set_mode(&s->style, sql_is(words[0], "column") ? "table" : words[0])) {
+    } else if (!sql_set_mode(&s->style, strncmp(words[0], "col", 3) == 0 ? "table" : words[0])) {
         complain("no such mode; the modes are " SQL_MODES);
         return CLI_REFUSED;
     }
@@ -97,7 +97,7 @@ static int set_timeout(struct sql *s, char **words)
 
 static int print(struct sql *s, char **words)
 {
-    for (char **word = words; *word != nullptr; word++) {
+    for (char **word = words; *word != NULL; word++) {
         sql_write(s, format("%s%s", word > words ? " " : "", *word));
     }
     fputc('\n', s->out);

@@ -24,15 +24,18 @@
     "ORDER BY type <> 'table', type = 'trigger', name GLOB 'sqlite_*', rowid"
 
 /* A table's columns, without generated ones, which an INSERT does not take; the same for a SELECT; and a name for
- * its rowid, if that is no column. SQLite would spoil some UTF-16 in converting it, so such texts come as digits. */
-#define COLUMNS                                                                                    \
-    "WITH t(n) AS (VALUES (%Q)) SELECT group_concat(printf('\"%%w\"', name)), "                    \
-    "group_concat(replace(iif(hex('a') = '61', '@', 'iif(typeof(@) = ''text'', hex(@), @)'), '@', " \
-    "printf('\"%%w\"', name))), hex('a'), (SELECT column1 FROM (VALUES ('rowid'), ('_rowid_'), ('oid')) " \
-    "WHERE column1 NOT IN (SELECT lower(name) FROM pragma_table_xinfo(n, 'main')) AND n NOT GLOB 'sqlite_*' " \
-    "AND NOT (SELECT wr FROM pragma_table_list(n) WHERE schema = 'main') "                         \
-    "AND (SELECT max(pk) > 0 FROM pragma_table_info(n, 'main')) = "                                \
-    "EXISTS (SELECT 1 FROM pragma_index_list(n, 'main') WHERE origin = 'pk')) FROM t, pragma_table_info(n, 'main')"
+ * its rowid, if that is no column and a result has room for it. SQLite would spoil some UTF-16 in converting it, so
+ * such texts come as digits. */
+#define COLUMNS                                                                                                \
+    "WITH t(n) AS (VALUES (%Q)) SELECT group_concat(printf('\"%%w\"', name)), "                                \
+    "group_concat(replace(iif(hex('a') = '61', '@', 'iif(typeof(@) = ''text'', hex(@), @)'), "                 \
+    "'@', printf('\"%%w\"', name))), hex('a'), "                                                               \
+    "iif(count(*) < 2000, (SELECT column1 FROM (VALUES ('rowid'), ('_rowid_'), ('oid')) "                      \
+    "WHERE column1 NOT IN (SELECT lower(name) FROM pragma_table_xinfo(n, 'main')) "                            \
+    "AND n NOT GLOB 'sqlite_*' AND NOT (SELECT wr FROM pragma_table_list(n) WHERE schema = 'main') "           \
+    "AND (SELECT max(pk) > 0 FROM pragma_table_info(n, 'main')) = "                                            \
+    "EXISTS (SELECT 1 FROM pragma_index_list(n, 'main') WHERE origin = 'pk')), NULL) "                         \
+    "FROM t, pragma_table_info(n, 'main')"
 
 enum encoding { UTF8, UTF16LE, UTF16BE };
 static const char *const encodings[] = {"UTF-8", "UTF-16LE", "UTF-16BE"};
@@ -49,15 +52,15 @@ struct source
 static char *recode(const char *hex, enum encoding from, enum encoding to)
 {
     size_t n = strlen(hex) / 2, room = 2 * n;
-    char *bytes = must(calloc(3 * n + 1, 1)), *in = bytes, *start = bytes + n, *out = start, *digits = nullptr;
+    char *bytes = must(calloc(3 * n + 1, 1)), *in = bytes, *start = bytes + n, *out = start, *digits = NULL;
     iconv_t converter;
 
-    sodium_hex2bin((unsigned char *)bytes, n, hex, 2 * n, nullptr, nullptr, nullptr);
+    sodium_hex2bin((unsigned char *)bytes, n, hex, 2 * n, NULL, NULL, NULL);
     if ((from == UTF8) == (to == UTF8)) {
         swab(bytes, start, (ssize_t)n);
         digits = sql_hex(from == to ? bytes : start, n);
     } else if ((intptr_t)(converter = iconv_open(encodings[to], encodings[from])) != -1) {
-        digits = iconv(converter, &in, &n, &out, &room) != (size_t)-1 ? sql_hex(start, (size_t)(out - start)) : nullptr;
+        digits = iconv(converter, &in, &n, &out, &room) != (size_t)-1 ? sql_hex(start, (size_t)(out - start)) : NULL;
         iconv_close(converter);
     }
     free(bytes);
@@ -73,7 +76,7 @@ static char *bytes_literal(const char *hex, enum encoding from)
     for (enum encoding to = UTF8; to <= UTF16BE; to++) {
         char *digits = recode(hex, from, to), *before = cases;
 
-        cases = digits != nullptr ? format("%s WHEN '%s' THEN X'%s'", before, letters[to], digits) : format("%s", before);
+        cases = digits != NULL ? format("%s WHEN '%s' THEN X'%s'", before, letters[to], digits) : format("%s", before);
         free(before);
         free(digits);
     }
@@ -87,11 +90,11 @@ static char *bytes_literal(const char *hex, enum encoding from)
  * because the sqlite3 shell drops that of CR LF even inside a string. */
 static char *text_literal(const char *hex, enum encoding encoding)
 {
-    char *digits = recode(hex, encoding, UTF8), *text = digits != nullptr ? sql_text_of_hex(digits) : nullptr, *literal;
+    char *digits = recode(hex, encoding, UTF8), *text = digits != NULL ? sql_text_of_hex(digits) : NULL, *literal;
 
-    if (text == nullptr || strstr(text, "\uFFFE") != nullptr || strstr(text, "\uFFFF") != nullptr) {
+    if (text == NULL || strstr(text, "\uFFFE") != NULL || strstr(text, "\uFFFF") != NULL) {
         literal = bytes_literal(hex, encoding);
-    } else if (strchr(text, '\r') != nullptr) {
+    } else if (strchr(text, '\r') != NULL) {
         text = sql_replace(sql_replace(text, "\\", "\\b"), "\r", "\\r");
         literal = sql_format("replace(replace(%Q,'\\r',char(13)),'\\b','\\')", text);
     } else {
@@ -115,15 +118,15 @@ static char *literal_of(json_t *v, enum encoding encoding)
     if (json_object_get(v, "blob") != NULL) {
         return format("X'%s'", json_text(v, "blob", ""));
     }
-    if (json_object_get(v, "text") != nullptr && encoding == UTF8) {
+    if (json_object_get(v, "text") != NULL && encoding == UTF8) {
         return text_literal(json_text(v, "text", ""), UTF8);
     }
     text = sql_value(v);
-    if (!json_is_string(v) && json_object_get(v, "text") == nullptr) {
+    if (!json_is_string(v) && json_object_get(v, "text") == NULL) {
         return text != NULL ? text : format("NULL");
     }
-    hex = encoding == UTF8 ? sql_hex(text, strlen(text)) : nullptr;
-    literal = text_literal(hex != nullptr ? hex : text, encoding);
+    hex = encoding == UTF8 ? sql_hex(text, strlen(text)) : NULL;
+    literal = text_literal(hex != NULL ? hex : text, encoding);
     free(hex);
     free(text);
     return literal;
@@ -138,8 +141,8 @@ static void put_rows(struct sql *s, json_t *page, void *data)
 
     json_array_foreach(rows, i, row) {
         json_t *rowid = json_array_get(row, 0);
-        bool names_rowid = t->rowid != nullptr && (!json_is_integer(rowid) || json_integer_value(rowid) != t->next);
-        size_t first = t->rowid != nullptr && !names_rowid;
+        bool names_rowid = t->rowid != NULL && (!json_is_integer(rowid) || json_integer_value(rowid) != t->next);
+        size_t first = t->rowid != NULL && !names_rowid;
 
         sql_write(s, sql_format(names_rowid ? "INSERT INTO \"%w\"(%s,%s) VALUES(" : "INSERT INTO \"%w\" VALUES(",
                               t->name, t->rowid, t->columns));
@@ -156,8 +159,8 @@ static int dump_rows(struct sql *s, const char *name)
 {
     struct source t = {.name = name, .next = 1};
     struct sql_batch b = {.read = put_rows, .data = &t};
-    const char *selected = nullptr, *letter = "";
-    json_t *result, *rowid = nullptr;
+    const char *selected = NULL, *letter = "";
+    json_t *result, *rowid = NULL;
     int rc = sql_query(s, sql_format(COLUMNS, name), &result);
 
     if (rc == CLI_OK) {
@@ -165,8 +168,9 @@ static int dump_rows(struct sql *s, const char *name)
 
         json_unpack(result, "{s:[[ssso]]}", "rows", &t.columns, &selected, &letter, &rowid);
         t.rowid = json_string_value(rowid);
-        t.encoding = strcmp(letter, letters[UTF16LE]) == 0 ? UTF16LE : strcmp(letter, letters[UTF16BE]) == 0 ? UTF16BE : UTF8;
-        text = sql_format("SELECT %s%s%s FROM main.\"%w\" NOT INDEXED", t.rowid, t.rowid != nullptr ? "," : "",
+        t.encoding = strcmp(letter, letters[UTF16LE]) == 0 ? UTF16LE
+                     : strcmp(letter, letters[UTF16BE]) == 0 ? UTF16BE : UTF8;
+        text = sql_format("SELECT %s%s%s FROM main.\"%w\" NOT INDEXED", t.rowid, t.rowid != NULL ? "," : "",
                           selected, name);
         sql_batch_add(&b, text, 0);
         free(text);

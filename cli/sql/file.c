@@ -174,7 +174,7 @@ char *sql_file_line(struct sql_file *f, size_t *n)
     f->at += *n + (end != NULL);
     f->searched = 0;
     *n -= *n > 0 && start[*n - 1] == '\r';
-    f->line_end = end == nullptr ? "" : start[*n] == '\r' ? "\r\n" : "\n";
+    f->line_end = end == NULL ? "" : start[*n] == '\r' ? "\r\n" : "\n";
     start[*n] = '\0';
     return start;
 }

@@ -107,7 +107,7 @@ bool sql_is_shadow(const char *statement)
  * vacuumed. There, FTS's are told from a user's by the single quotes around their names. */
 static bool is_made_anyway(struct sql_load *l, const char *statement)
 {
-    bool is_made = !sql_load_is_dump(l) && l->virtual_tables == nullptr && sql_is_shadow(statement) &&
+    bool is_made = !sql_load_is_dump(l) && l->virtual_tables == NULL && sql_is_shadow(statement) &&
                    (l->follows_virtual || matches(statement, "*'(*") || matches(statement, "*nodeno*"));
 
     l->follows_virtual = is_made || sql_is(statement, "CREATE VIRTUAL TABLE");
@@ -141,7 +141,7 @@ static void add_row(struct sql_batch *b, const char *statement, unsigned long lo
     for (const char *p = statement; *p != '\0';) {
         const char *behind = sql_token_end(p);
         double v;
-        size_t n = in_values && strchr("(, ", *p) != nullptr ? real_at(p + 1, &v) : 0;
+        size_t n = in_values && strchr("(, ", *p) != NULL ? real_at(p + 1, &v) : 0;
 
         if (n > 0) {
             char *exact = sql_exact_real(v);
@@ -184,7 +184,8 @@ static bool load_internal(struct sql_batch *b, const char *statement, unsigned l
 
 bool sql_load(struct sql_load *l, struct sql_batch *b, const char *statement, unsigned long long line, bool inside)
 {
-    bool ends_writing = sql_is(statement, "PRAGMA writable_schema=OFF") || sql_is(statement, "PRAGMA writable_schema = off");
+    bool ends_writing = sql_is(statement, "PRAGMA writable_schema=OFF") ||
+                        sql_is(statement, "PRAGMA writable_schema = off");
     bool is_done = is_made_anyway(l, statement) || load_internal(b, statement, line);
 
     if (is_done || !inside) {

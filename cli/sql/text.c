@@ -40,7 +40,7 @@ char *sql_replace(char *text, const char *old, const char *new)
     struct buf to;
 
     buf_init(&to, SIZE_MAX);
-    for (const char *found; (found = strstr(rest, old)) != nullptr; rest = found + strlen(old)) {
+    for (const char *found; (found = strstr(rest, old)) != NULL; rest = found + strlen(old)) {
         sql_append(&to, rest, (size_t)(found - rest));
         sql_append(&to, new, strlen(new));
     }

@@ -326,6 +326,7 @@ class TestDumps(ScriptTest):
         self.feed(in_shell(oracle, ".dump").stdout)
         self.assert_same(oracle)
         self.feed("INSERT INTO b VALUES (3, CAST(x'410042' AS TEXT), 1); CREATE VIEW v AS SELECT 1")
+        self.feed(f"CREATE TABLE widest({', '.join(f'c{i}' for i in range(2000))}); INSERT INTO widest(c7) VALUES (1)")
         self.ask(1, {"sql": "CREATE TABLE d(a DEFAULT 'x\r\ny')"})
         in_shell(self.files / "copy.db", self.feed(".dump").stdout)
         self.assert_same(self.files / "copy.db")
