@@ -13,11 +13,12 @@
 #define TIMEOUT_S 30
 #define SPREAD_MS 5000
 #define POLL_MS 50
+#define NO_WRITES ". While the cluster takes no writes, use each node's flotillad.conf instead"
 
 static const char usage[] =
     "usage: flotilla config [list] [NAME]\n"
-    "       flotilla config set NAME VALUE\n"
-    "       flotilla config unset NAME\n"
+    "       flotilla config set NAME VALUE [--yes]\n"
+    "       flotilla config unset NAME [--yes]\n"
     "                [--dir D | --nodes HOST:PORT,…] [--timeout S] [-o table|json]\n"
     "\n"
     "  list   each setting, its source, where nodes differ, what awaits a restart\n"
@@ -26,8 +27,9 @@ static const char usage[] =
     "  unset  remove it again. For archive, this turns the backups off\n"
     "\n"
     "flotillad(8) explains the settings. Change them on a node, as root or the owner\n"
-    "of its directory.\n"
+    "of its directory. Durations and sizes need a unit: 90s, 1h30m, 2w, 1GB.\n"
     "\n"
+    "  --yes           do not ask before a change that deletes backups or history\n"
     "  --timeout S     seconds to wait until a change is stored (default 30)\n"
     "  -o, --output F  table (default) or json\n"
     "\n"
@@ -199,19 +201,31 @@ static int show(const struct nodes *all, const char *only, bool as_json)
 
 /* ---- Changing ------------------------------------------------------------------------------ */
 
-static int check_everywhere(struct nodes *all, const char *order)
+/* Waits for a node that has a leader, since only its answer tells what the change would delete. */
+static int check_everywhere(struct nodes *all, const struct args *a, const char *path, unsigned timeout_s)
 {
-    char *path = format("%s&check", order);
+    for (uint64_t deadline = now_ms() + 1000ull * timeout_s; now_ms() <= deadline; sleep_ms(POLL_MS)) {
+        const char *loss = NULL;
+        bool is_checked = false;
 
-    ask_again(all, path, true);
-    free(path);
-    for (const struct fetch *f = all->f; f < all->f + all->t.n; f++) {
-        if (f->code != 0 && f->code != 200 && f->code != 409) {
-            complain("nothing was changed: %s: %s", f->base, why_not(f));
-            return f->code == 400 ? CLI_USAGE : CLI_REFUSED;
+        ask_again(all, path, true);
+        for (const struct fetch *f = all->f; f < all->f + all->t.n; f++) {
+            if (f->code != 0 && f->code != 200 && f->code != 409) {
+                complain("nothing was changed: %s: %s", f->base, why_not(f));
+                return f->code == 400 ? CLI_USAGE : CLI_REFUSED;
+            }
+            is_checked |= f->code == 200;
+            loss = json_text(f->json, "deletes", loss);
+        }
+        if (loss != NULL) {
+            say(stderr, "%s\n", loss);
+        }
+        if (is_checked) {
+            return loss == NULL || confirm(a, "Delete them?") ? CLI_OK : CLI_REFUSED;
         }
     }
-    return CLI_OK;
+    complain("nothing was changed: no node has a leader" NO_WRITES);
+    return CLI_REFUSED;
 }
 
 struct storing
@@ -260,8 +274,7 @@ static int store(const struct args *a, const char *order, unsigned timeout_s, st
             return rc;
         }
         if (is_late) {
-            complain("%s. While the cluster takes no writes, use each node's flotillad.conf instead",
-                     s->is_sent ? "the outcome is unknown: repeat this command" : "nothing was changed");
+            complain("%s" NO_WRITES, s->is_sent ? "the outcome is unknown: repeat this command" : "nothing was changed");
             return s->is_sent || found == CLI_OK ? CLI_TIMEOUT : found;
         }
         sleep_ms(POLL_MS);
@@ -322,8 +335,9 @@ static int change(struct nodes *all, const struct args *a, const char *key, unsi
 {
     char *name = url_encode(key), *value = url_encode(a->words[1] != NULL ? a->words[1] : "");
     char *order = format(PATH "?name=%s&%s%s", name, a->words[1] != NULL ? "value=" : "unset", value);
+    char *check = format("%s&check", order);
     struct storing s = {0};
-    int rc = check_everywhere(all, order);
+    int rc = check_everywhere(all, a, check, timeout_s);
 
     if (rc == CLI_OK) {
         rc = store(a, order, timeout_s, &s);
@@ -340,6 +354,7 @@ static int change(struct nodes *all, const struct args *a, const char *key, unsi
     free(name);
     free(value);
     free(order);
+    free(check);
     return rc;
 }
 
@@ -387,8 +402,8 @@ int cmd_config(int argc, char **argv)
     bool changes = words == ARG_TWO_WORDS || strcmp(verb, "unset") == 0;
     int skip = changes || strcmp(verb, "list") == 0;
     struct args a;
-    int rc = args_parse(&a, argc - skip, argv + skip, ARG_WHERE | ARG_TIMEOUT | ARG_OUTPUT | (changes ? words : ARG_MAY_WORD),
-                        "config", usage);
+    int rc = args_parse(&a, argc - skip, argv + skip, ARG_WHERE | ARG_TIMEOUT | ARG_OUTPUT |
+                        (changes ? words | ARG_YES : ARG_MAY_WORD), "config", usage);
 
     return rc != -1 ? rc : run(&a, changes);
 }

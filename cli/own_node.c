@@ -18,6 +18,7 @@
 #include "core/address.h"
 #include "core/dirfile.h"
 #include "core/error.h"
+#include "core/setting_file.h"
 #include "core/textfile.h"
 #include "trust/issue.h"
 
@@ -147,6 +148,21 @@ const char *own_node_installed(void)
     return access(CONFIG_FILE, F_OK) == 0 || errno == EACCES ? CONFIG_FILE : NULL;
 }
 
+bool own_node_parse(config_t *c, const char *text)
+{
+    char *prepared = NULL;
+    size_t size;
+    FILE *out = must(open_memstream(&prepared, &size));
+    bool is_valid;
+
+    while (*text != '\0') {
+        text += setting_file_put(out, text, false);
+    }
+    is_valid = config_read_string(c, must(fclose(out) == 0 ? prepared : NULL)) == CONFIG_TRUE;
+    free(prepared);
+    return is_valid;
+}
+
 static const char *text_of(const config_t *c, const char *key, const char *otherwise)
 {
     const char *text = otherwise;
@@ -228,7 +244,7 @@ void own_node_use_settings(struct targets *t, const char *dir)
     config_t c;
 
     config_init(&c);
-    if (text != NULL && config_read_string(&c, text) == CONFIG_TRUE) {
+    if (text != NULL && own_node_parse(&c, text)) {
         correct_own(t, &c, dir);
     }
     if (fd >= 0) {
@@ -269,7 +285,7 @@ int own_node_configured(struct targets *t, const char *file, char **dir)
         return rc;
     }
     config_init(&c);
-    if (config_read_string(&c, text) == CONFIG_TRUE) {
+    if (own_node_parse(&c, text)) {
         rc = read_settings(t, file, &c, dir);
     } else {
         complain("%s:%d: %s", file, config_error_line(&c), config_error_text(&c));

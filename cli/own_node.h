@@ -35,4 +35,9 @@ const char *own_node_installed(void);
 /* The same from that file, and the directory that it names; *dir is malloc'd. */
 int own_node_configured(struct targets *t, const char *file, char **dir);
 
+struct config_t;
+
+/* config_read_string, with the values that the daemon takes without quotes. */
+bool own_node_parse(struct config_t *c, const char *text);
+
 #endif

@@ -39,7 +39,7 @@ static bool read_settings(config_t *c, const char *file)
     }
     opened = format("/proc/self/fd/%d", fd);
     text = textfile_read(opened, true, error);
-    is_usable = text != NULL && config_read_string(c, text) == CONFIG_TRUE &&
+    is_usable = text != NULL && own_node_parse(c, text) &&
                 (config_lookup(c, "sqlite_library") != NULL || config_lookup(c, "sqlite_extensions") != NULL);
     if (is_usable && !trusted_with_code(fd)) {
         complain("note: another user can change %s, so the SQLite that it names is not loaded; if you trust those "

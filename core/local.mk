@@ -4,7 +4,7 @@ noinst_LIBRARIES += core/libcore.a
 core_libcore_a_SOURCES = $(core_sources) $(core_program_sources)
 # Not for the extension, which lives in other people's processes.
 core_program_sources = core/child.c core/child.h core/mem.c core/mem.h core/sibling.c core/sibling.h \
-    core/textfile.c core/textfile.h
+    core/setting_file.c core/setting_file.h core/textfile.c core/textfile.h
 core_sources = \
     core/address.c core/address.h \
     core/buf.c core/buf.h \
@@ -56,6 +56,7 @@ core_sources = \
     core/sigbus.c core/sigbus.h core/statx.h \
     core/tripwire.c core/tripwire.h \
     core/txn_builder.c core/txn_builder.h \
+    core/units.c core/units.h \
     core/wal.c core/wal.h \
     core/wire.c core/wire.h
 

@@ -1,7 +1,6 @@
 /* Moments as text; see moment.h. */
 #include "core/moment.h"
 
-#include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,79 +9,28 @@
 #include <time.h>
 
 #include "core/moment_date.h"
+#include "core/units.h"
 
 #define DIGITS "0123456789"
 #define WHITE_SPACE " \t\n\v\f\r"
 
-static const char *skip_blanks(const char *s)
-{
-    return s + strspn(s, " ");
-}
-
 /* ---- Ages ---------------------------------------------------------------------------------- */
-
-/* The seconds of the unit that *s begins with; 0: it is none. */
-static int64_t take_unit(const char **s)
-{
-    static const struct
-    {
-        const char *names[3];
-        int64_t seconds;
-    } units[] = {{{"s", "sec", "second"}, 1},
-                 {{"m", "min", "minute"}, 60},
-                 {{"h", "hr", "hour"}, 3600},
-                 {{"d", "day", "day"}, 86400},
-                 {{"w", "week", "week"}, 604800}};
-    const char *word = *s;
-    size_t n = 0;
-
-    while (isalpha((unsigned char)word[n])) {
-        n++;
-    }
-    *s += n;
-    n -= n > 2 && tolower((unsigned char)word[n - 1]) == 's'; /* the plural; "ms" is none */
-    for (size_t i = 0; i < sizeof units / sizeof *units; i++) {
-        for (size_t k = 0; k < 3; k++) {
-            if (strlen(units[i].names[k]) == n && strncasecmp(units[i].names[k], word, n) == 0) {
-                return units[i].seconds;
-            }
-        }
-    }
-    return 0;
-}
-
-/* A number, or the article in "an hour ago". -1: neither. */
-static int64_t take_count(const char **s)
-{
-    const char *word = *s;
-    size_t n = strspn(word, DIGITS);
-
-    if (strncasecmp(word, "a ", 2) == 0 || strncasecmp(word, "an ", 3) == 0) {
-        *s = skip_blanks(word + 2);
-        return 1;
-    }
-    *s = skip_blanks(word + n);
-    return n >= 1 && n <= 9 ? strtoll(word, NULL, 10) : -1;
-}
 
 static bool parse_age(const char *s, int64_t now_us, int64_t *time_us)
 {
-    int64_t seconds = 0;
+    char span[MOMENT_TEXT_MAX + 1];
+    size_t n = strlen(s);
+    struct amount age;
 
     if (strcasecmp(s, "now") == 0) {
         *time_us = INT64_MAX;
         return true;
     }
-    do {
-        int64_t count = take_count(&s), unit = take_unit(&s);
-
-        if (count < 0 || unit == 0) {
-            return false;
-        }
-        seconds += count * unit;
-        s = skip_blanks(s);
-    } while (*s != '\0' && strcasecmp(s, "ago") != 0);
-    *time_us = seconds < now_us / SECOND_US ? now_us - seconds * SECOND_US : 0;
+    snprintf(span, sizeof span, "%.*s", (int)(n > 4 && strcasecmp(s + n - 4, " ago") == 0 ? n - 4 : n), s);
+    if (!units_parse(UNITS_SECONDS, span, &age) || age.is_bare) {
+        return false;
+    }
+    *time_us = age.n < (uint64_t)(now_us / SECOND_US) ? now_us - (int64_t)age.n * SECOND_US : 0;
     return true;
 }
 

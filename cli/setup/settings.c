@@ -8,9 +8,11 @@
 #include <unistd.h>
 
 #include "cli/files.h"
+#include "cli/own_node.h"
 #include "cli/setup/setup.h"
 #include "cli/trusted.h"
 #include "core/textfile.h"
+#include "core/units.h"
 
 #define BEGIN "# Written by 'flotilla init' or 'flotilla join'. 'flotilla member list' shows today's members.\n"
 #define END "# Your own settings go below this line; flotillad(8) lists them.\n"
@@ -43,6 +45,21 @@ static void take_block(struct node_settings *n, const config_t *c)
     }
 }
 
+/* The daemon would start with such a value, for the sake of nodes that had it before. A new one does not get it. */
+static bool is_clear(const struct setup *s, const config_t *c, const char *key, const char *variable, enum units kind)
+{
+    const char *given = getenv(variable);
+    char number[24], why[UNITS_TEXT_BYTES];
+    long long n = 0;
+
+    snprintf(number, sizeof number, "%lld", config_lookup_int64(c, key, &n) == CONFIG_TRUE ? n : 0);
+    if (units_are_unclear(kind, given != NULL ? given : n != 0 ? number : text_of(c, key), why)) {
+        complain("%s: %s = %s", given != NULL ? variable : s->settings_file, key, why);
+        return false;
+    }
+    return true;
+}
+
 static int take_rest(struct setup *s, const config_t *c)
 {
     static const char *const managed[] = {"id", "members", "join", "cluster", "listen", "dir"};
@@ -53,6 +70,11 @@ static int take_rest(struct setup *s, const config_t *c)
                      "node by hand", s->settings_file, managed[i]);
             return CLI_USAGE;
         }
+    }
+    if (!s->identity.joined && !(is_clear(s, c, "history", "FLOTILLA_HISTORY", UNITS_SECONDS) &&
+                                 is_clear(s, c, "history_bytes", "FLOTILLA_HISTORY_BYTES", UNITS_BYTES) &&
+                                 is_clear(s, c, "archive_keep", "FLOTILLA_ARCHIVE_KEEP", UNITS_SECONDS))) {
+        return CLI_USAGE;
     }
     if (text_of(c, "http")[0] != '\0') {
         s->http = format("%s", text_of(c, "http"));
@@ -65,7 +87,7 @@ static bool parse(const struct setup *s, config_t *c, const char *text)
 {
     config_destroy(c);
     config_init(c);
-    if (config_read_string(c, text) != CONFIG_TRUE) {
+    if (!own_node_parse(c, text)) {
         complain("%s:%d: %s", s->settings_file, config_error_line(c), config_error_text(c));
         return false;
     }

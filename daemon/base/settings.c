@@ -115,15 +115,15 @@ const struct setting settings_table[] = {
      "key-value requests of one kind (reads, linearizable reads, writes) that "
      "a caller may have waiting", FIXED},
     {"history", SPAN, AT(history_s), 0, "24h", 0, 3660 * DAY,
-     "how far back each database can be restored; 0: keep no history", LIVE},
+     "how far back each database can be restored; 0: keep no history", LIVE | DELETES},
     {"history-bytes", SIZE, AT(history_bytes), 0, "0", MIB, 1024 * 1024 * GIB,
-     "disk space for the history; 0: half of what is free", LIVE},
+     "disk space for the history; 0: half of what is free", LIVE | DELETES},
     {"archive", ARCHIVE, TEXT(archive), "", 0, 0,
      "file:///DIRECTORY or s3://BUCKET/PATH?endpoint=URL: the leader sends all changes there; or off", LIVE},
     {"archive-keys", STRING, TEXT(archive_keys), "", 0, 0,
      "file with AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…; empty: take them from the environment", LIVE | LOCAL},
     {"archive-keep", SPAN, AT(archive_keep_s), 0, "7d", 1, 36600 * DAY,
-     "how far back the archive can restore", LIVE},
+     "how far back the archive can restore", LIVE | DELETES},
     {"archive-interval", MS, AT(archive_interval_ms), 0, "2000", 100, 3600000,
      "how often a database's changes are sent to the archive", LIVE},
     {"sqlite-library", STRING, TEXT(sqlite_library), "", 0, 0,
@@ -184,6 +184,9 @@ int settings_take(struct parse *p, size_t i, const char *text, const char *where
 {
     int rc = settings_set(p->s, &settings_table[i], text, where);
 
+    if (rc == 0 && p->check && p->s->unclear[i][0] != '\0') {
+        rc = settings_fail("%s: %s = %s", where, settings_table[i].name, p->s->unclear[i]);
+    }
     p->s->given[i] = true;
     if (rc == 0) {
         snprintf(p->s->source[i], sizeof p->s->source[i], "%s", where);
@@ -615,6 +618,9 @@ int settings_parse_with(struct settings *s, int argc, char **argv, int (*check)(
     }
     if (settings_unknown(unknown, sizeof unknown)) {
         settings_fail("warning: no such settings: %s", unknown);
+    }
+    if (settings_unclear(s, unknown)) {
+        settings_fail("warning: everything is kept: %s", unknown);
     }
     if (p.print) {
         settings_print_config(s);

@@ -15,6 +15,7 @@
 #include "core/nodefile.h"
 #include "core/reserve_mode.h"
 #include "core/setting_lines.h"
+#include "core/units.h"
 #include "daemon/base/log.h"
 
 
@@ -97,6 +98,7 @@ struct settings
 
     char source[N_SETTINGS][256];     /* where each value came from */
     bool given[N_SETTINGS];           /* by a flag, the environment or the file */
+    char unclear[N_SETTINGS][UNITS_TEXT_BYTES]; /* why the maximum stands in for the value; or "" */
     char shared[SETTING_LINES_BYTES]; /* the cluster's, as they were last merged */
 };
 
@@ -124,6 +126,12 @@ void settings_adopt(struct settings *running, const struct settings *wanted);
 
 /* May the cluster have a setting of this name, which is spelled as in a file? */
 bool settings_is_shared(const char *key, char why[SETTINGS_WHY_BYTES]);
+
+/* A value of that setting as the cluster stores it, so that 0.5.0 reads it too. False: it is invalid or unclear. */
+bool settings_spell_value(const char *key, const char *value, char out[VALUE_BYTES], char why[SETTINGS_WHY_BYTES]);
+
+/* The settings that would delete data and have no clear unit, so that everything is kept. False, and "": none. */
+bool settings_unclear(const struct settings *s, char why[SETTINGS_WHY_BYTES]);
 
 struct setting_view
 {

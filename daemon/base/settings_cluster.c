@@ -5,6 +5,7 @@
 
 #include "core/dirfile.h"
 #include "core/error.h"
+#include "core/plain_text.h"
 #include "daemon/base/settings_impl.h"
 
 /* The default takes the place of an invalid value. */
@@ -69,12 +70,48 @@ bool settings_is_shared(const char *key, char why[SETTINGS_WHY_BYTES])
     return true;
 }
 
+bool settings_spell_value(const char *key, const char *value, char out[VALUE_BYTES], char why[SETTINGS_WHY_BYTES])
+{
+    const struct setting *def = &settings_table[settings_find_key(key)];
+    char unclear[UNITS_TEXT_BYTES];
+    struct settings s = {0};
+
+    why[0] = '\0';
+    settings_why = why;
+    if (units_are_unclear(settings_units(def), value, unclear)) {
+        settings_fail("%s = %s", key, unclear);
+    } else if (settings_set(&s, def, value, SOURCE_CLUSTER) == 0) {
+        settings_value(&s, def, out);
+        settings_add_unit(def, out);
+    }
+    settings_why = NULL;
+    return why[0] == '\0';
+}
+
+bool settings_unclear(const struct settings *s, char why[SETTINGS_WHY_BYTES])
+{
+    size_t used = 0;
+
+    why[0] = '\0';
+    for (size_t i = 0; i < N_SETTINGS && used < SETTINGS_WHY_BYTES; i++) {
+        char key[64];
+
+        if (s->unclear[i][0] != '\0') {
+            settings_spell(settings_table[i].name, false, key, sizeof key);
+            used += (size_t)snprintf(why + used, SETTINGS_WHY_BYTES - used, "%s%s = %s (%s)", used > 0 ? "; " : "", key,
+                                     s->unclear[i], s->source[i]);
+        }
+    }
+    plain_text(why, '?');
+    return used > 0;
+}
+
 void settings_view(const struct settings *s, size_t i, struct setting_view *out)
 {
     const struct setting *def = &settings_table[i];
 
     settings_spell(def->name, false, out->key, sizeof out->key);
-    settings_value(s, def, out->value, sizeof out->value);
+    settings_value(s, def, out->value);
     settings_add_unit(def, out->value);
     out->is_local = (def->flags & LOCAL) != 0;
 }

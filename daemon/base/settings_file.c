@@ -5,23 +5,21 @@
  *   max_transaction = "64M";     # or 67108864
  *   @include "/etc/flotilla/limits.conf"
  *
- * It takes a number without an L for one of 32 bits, and drops the bits above them. So the text is
- * gone through first, and gets what it lacks. Includes are found there, too: each is read as a file
+ * The text is gone through first (core/setting_file.h). Includes are found there, too: each is read as a file
  * of its own, so that it may be saved in any encoding. */
 #include "daemon/base/settings_impl.h"
 
-#include <ctype.h>
 #include <errno.h>
 #include <libconfig.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/setting_file.h"
 #include "core/textfile.h"
 
 #define INCLUDES_MAX 10 /* one in the other */
 #define SYNTAX ": write name = value; where value is a number, true, false, or \"text in quotes\""
-#define NAME_BYTES "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_-*"
 
 struct source
 {
@@ -33,52 +31,6 @@ struct source
 static int read_source(const struct source *s);
 
 /* ---- Before libconfig ---------------------------------------------------------------- */
-
-static size_t length_of_string(const char *s)
-{
-    size_t n = 1;
-
-    while (s[n] != '\0' && s[n] != '"') {
-        n += s[n] == '\\' && s[n + 1] != '\0' ? 2 : 1;
-    }
-    return n + (s[n] == '"');
-}
-
-/* Of the comment, string, name or number at s, or 1. */
-static size_t length_of_piece(const char *s)
-{
-    if (s[0] == '#' || strncmp(s, "//", 2) == 0) {
-        return strcspn(s, "\n");
-    }
-    if (strncmp(s, "/*", 2) == 0) {
-        const char *end = strstr(s + 2, "*/");
-
-        return end != NULL ? (size_t)(end + 2 - s) : strlen(s);
-    }
-    if (s[0] == '"') {
-        return length_of_string(s);
-    }
-    if (isdigit((unsigned char)s[0])) {
-        return strspn(s, "0123456789abcdefABCDEFxXL.");
-    }
-    return isalpha((unsigned char)s[0]) ? strspn(s, NAME_BYTES) : 1;
-}
-
-static void put_piece(FILE *out, const char *s, size_t n)
-{
-    bool hex = s[0] == '0' && tolower((unsigned char)s[1]) == 'x';
-    unsigned long long v = 0;
-    char *end = NULL;
-
-    if (isdigit((unsigned char)s[0])) {
-        v = strtoull(s, &end, hex ? 16 : 10);
-    }
-    if (end == s + n && v > INT32_MAX) {
-        fprintf(out, "%lldL", v < INT64_MAX ? (long long)v : (long long)INT64_MAX);
-    } else {
-        fwrite(s, 1, n, out);
-    }
-}
 
 /* The length of an @include at the beginning of a line, which is read; 0: there is none. */
 static size_t include(const struct source *s, const char *line, int *rc)
@@ -115,11 +67,7 @@ static char *prepare(const struct source *s, const char *text, int *rc)
     for (const char *at = text; *rc == 0 && *at != '\0';) {
         size_t n = at == text || at[-1] == '\n' ? include(s, at, rc) : 0;
 
-        if (n == 0) {
-            n = length_of_piece(at);
-            put_piece(out, at, n);
-        }
-        at += n;
+        at += n != 0 ? n : setting_file_put(out, at, s->depth > 0);
     }
     if (out != NULL && fclose(out) != 0 && *rc == 0) {
         *rc = settings_fail("%s: out of memory", s->path);

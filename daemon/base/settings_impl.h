@@ -19,8 +19,9 @@
 
 enum setting_kind { STRING, ADDRESS, U32, MS, SPAN, SIZE, LEVEL, MEMBERS, NODES, SWITCH, RESERVE, ARCHIVE };
 
-/* LIVE: a running daemon takes another value. LOCAL: the cluster cannot set it. */
-enum setting_flag { FIXED = 0, LIVE = 1, LOCAL = 2 };
+/* LIVE: a running daemon takes another value. LOCAL: the cluster cannot set it. DELETES: it decides how much of
+ * the past is kept; cli/setup/settings.c lists these too. */
+enum setting_flag { FIXED = 0, LIVE = 1, LOCAL = 2, DELETES = 4 };
 
 struct setting
 {
@@ -73,6 +74,8 @@ int settings_read_file(struct parse *p); /* 0 or the exit code */
 /* Unless it is NULL, settings_fail writes the first error here instead of to stderr. It holds SETTINGS_WHY_BYTES. */
 extern char *settings_why;
 
+enum units settings_units(const struct setting *def);
+
 /* Turns the result of settings_value into "64M" or "7d". */
 void settings_add_unit(const struct setting *def, char text[VALUE_BYTES]);
 
@@ -91,7 +94,7 @@ extern const char *const settings_level_names[4];
 void settings_print_help(void);
 
 /* A value as settings_set reads it. */
-void settings_value(const struct settings *s, const struct setting *def, char *out, size_t size);
+void settings_value(const struct settings *s, const struct setting *def, char out[VALUE_BYTES]);
 
 /* The file that would give these settings. */
 void settings_print_config(const struct settings *s);

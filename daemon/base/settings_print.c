@@ -63,8 +63,9 @@ static void put_nodes(const struct node_list *list, char *out, size_t size)
     }
 }
 
-void settings_value(const struct settings *s, const struct setting *def, char *out, size_t size)
+void settings_value(const struct settings *s, const struct setting *def, char out[VALUE_BYTES])
 {
+    const size_t size = VALUE_BYTES;
     const void *field = (const char *)s + def->offset;
 
     switch (def->kind) {
@@ -99,6 +100,9 @@ void settings_value(const struct settings *s, const struct setting *def, char *o
             put_members(s, out, size);
             break;
     }
+    if ((def->flags & DELETES) != 0) {
+        settings_add_unit(def, out);
+    }
 }
 
 /* Letters stay, unless the text has something that a terminal obeys. */
@@ -125,8 +129,8 @@ static void print_value(const struct settings *s, const struct setting *def)
 {
     char text[VALUE_BYTES];
 
-    settings_value(s, def, text, sizeof text);
-    if (def->kind != U32 && def->kind != MS && def->kind != SPAN && def->kind != SIZE) {
+    settings_value(s, def, text);
+    if ((def->kind != U32 && settings_units(def) == UNITS_NONE) || text[strspn(text, "0123456789")] != '\0') {
         print_quoted(text);
         return;
     }

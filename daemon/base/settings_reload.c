@@ -30,8 +30,8 @@ static bool change(struct settings *s, const struct setting *def, const struct s
 {
     char before[VALUE_BYTES], after[VALUE_BYTES];
 
-    settings_value(s, def, before, sizeof before);
-    settings_value(wanted, def, after, sizeof after);
+    settings_value(s, def, before);
+    settings_value(wanted, def, after);
     if (strcmp(before, after) == 0) {
         return false;
     }

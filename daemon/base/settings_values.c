@@ -1,12 +1,11 @@
 /* A value of a setting from its text: numbers, sizes, times, addresses, the list
  * of members.
  *
- * Sizes are bytes or a number with K, M or G (1024, 1024², 1024³); times are
- * milliseconds, or a number with ms or s; spans are seconds, or a number with s, m, h or d.
+ * Sizes, times and spans: core/units.h. Without a unit they are bytes, milliseconds and seconds.
  *
  * Failure modes: a value that is malformed or out of its limits is one line on
  * stderr that says where it came from and what was expected; the setting stays
- * as it was. */
+ * as it was. An unclear value of a setting that deletes gives its maximum, and a note in `unclear`. */
 #include "daemon/base/settings_impl.h"
 
 #include <ctype.h>
@@ -15,6 +14,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "core/error.h"
 #include "core/plain_text.h"
@@ -59,87 +59,45 @@ static bool parse_number(const char *text, uint64_t *out, const char **end)
     return errno == 0;
 }
 
-/* The factor that a suffix stands for, 0 if it is none. */
-static uint64_t factor_of(enum setting_kind kind, const char *suffix)
+enum units settings_units(const struct setting *def)
 {
-    static const struct
-    {
-        enum setting_kind kind;
-        const char *suffix;
-        uint64_t factor;
-    } factors[] = {{SIZE, "K", KIB},   {SIZE, "KiB", KIB}, {SIZE, "M", MIB},
-                   {SIZE, "MiB", MIB}, {SIZE, "G", GIB},   {SIZE, "GiB", GIB},
-                   {MS, "ms", 1},      {MS, "s", 1000},    {MS, "m", 60000},
-                   {MS, "h", 3600000}, {SPAN, "s", 1},
-                   {SPAN, "m", 60},    {SPAN, "h", 3600},  {SPAN, "d", 86400}};
-    size_t i;
-
-    if (suffix[0] == '\0') {
-        return 1;
-    }
-    for (i = 0; i < sizeof factors / sizeof factors[0]; i++) {
-        if (factors[i].kind == kind && strcmp(factors[i].suffix, suffix) == 0) {
-            return factors[i].factor;
-        }
-    }
-    return 0;
+    return def->kind == SIZE ? UNITS_BYTES : def->kind == SPAN ? UNITS_SECONDS : def->kind == MS ? UNITS_MS : UNITS_NONE;
 }
 
 void settings_add_unit(const struct setting *def, char text[VALUE_BYTES])
 {
-    static const char *const units[] = {"G", "M", "K", "d", "h", "m", "s", "ms"};
-    unsigned long long n = strtoull(text, NULL, 10);
+    struct amount a;
 
-    for (size_t i = 0; n > 0 && i < sizeof units / sizeof *units; i++) {
-        uint64_t factor = factor_of(def->kind, units[i]);
-
-        if (factor != 0 && n % factor == 0) {
-            snprintf(text, VALUE_BYTES, "%llu%s", n / factor, units[i]);
-            return;
-        }
+    if (settings_units(def) != UNITS_NONE && units_parse(settings_units(def), text, &a)) {
+        units_print(settings_units(def), a.n, text);
     }
 }
 
-static const char *number_hint(enum setting_kind kind)
+static int set_number(const struct setting *def, void *field, char *unclear, const char *text, const char *where)
 {
-    switch (kind) {
-        case SIZE:
-            return "a number of bytes, or one with K, M or G";
-        case MS:
-            return "a number of milliseconds, or one with ms, s, m or h";
-        case SPAN:
-            return "a number of seconds, or one with s, m, h or d";
-        default:
-            return "a number";
-    }
-}
+    static const char *const hints[] = {[UNITS_NONE] = "a number",
+                                        [UNITS_MS] = "a number without a fraction, with ms, s, min or h",
+                                        [UNITS_SECONDS] = "a number without a fraction, with s, min, h, d or w",
+                                        [UNITS_BYTES] = "a number of bytes without a fraction, with K, M, G or T"};
+    struct amount a;
 
-static int set_number(const struct setting *def, void *field, const char *text,
-                      const char *where)
-{
-    uint64_t n = 0;
-    uint64_t factor = 0;
-    const char *suffix;
-    bool is_none;
-
-    if (parse_number(text, &n, &suffix)) {
-        factor = factor_of(def->kind, suffix);
+    if (!units_parse(settings_units(def), text, &a)) {
+        return settings_fail("%s: %s must be %s, not \"%s\"", where, def->name, hints[settings_units(def)], text);
     }
-    if (factor == 0) {
-        return settings_fail("%s: %s must be %s, not \"%s\"", where, def->name,
-                             number_hint(def->kind), text);
+    unclear[0] = '\0';
+    if ((def->flags & DELETES) != 0 && units_are_unclear(settings_units(def), text, unclear)) {
+        a.n = def->max;
     }
-    is_none = n == 0 && def->initial != NULL && strcmp(def->initial, "0") == 0;
-    if (n > UINT64_MAX / factor || (n * factor < def->min && !is_none) ||
-        n * factor > def->max) {
+    if ((a.n < def->min && (a.n != 0 || def->initial == NULL || strcmp(def->initial, "0") != 0)) || a.n > def->max) {
         return settings_fail("%s: %s must be between %llu and %llu, not %s",
                              where, def->name, (unsigned long long)def->min,
                              (unsigned long long)def->max, text);
     }
     if (def->kind == SIZE) {
-        *(uint64_t *)field = n * factor;
+        /* What came with a unit must be stored with one, and 0.5.0 has none below K. */
+        *(uint64_t *)field = a.is_bare ? a.n : (a.n + KIB - 1) / KIB * KIB;
     } else {
-        *(uint32_t *)field = (uint32_t)(n * factor);
+        *(uint32_t *)field = (uint32_t)a.n;
     }
     return 0;
 }
@@ -174,7 +132,7 @@ static int set_level(const struct setting *def, void *field, const char *text,
     unsigned i;
 
     for (i = 0; i < 4; i++) {
-        if (strcmp(text, settings_level_names[i]) == 0) {
+        if (strcasecmp(text, settings_level_names[i]) == 0) {
             *(enum log_level *)field = (enum log_level)i;
             return 0;
         }
@@ -263,6 +221,7 @@ static int set_members(struct settings *s, const char *text, const char *where)
 
     memset(members, 0, sizeof members);
     for (;; text += len + 1) {
+        text += strspn(text, " ");
         len = strcspn(text, ",");
         if (len == 0) {
             return settings_fail("%s: members has an empty entry", where);
@@ -304,14 +263,15 @@ static int set_nodes(const struct setting *def, void *field, const char *text, c
 static int set_switch(const struct setting *def, void *field, const char *text,
                       const char *where)
 {
-    bool yes = strcmp(text, "yes") == 0 || strcmp(text, "on") == 0 || strcmp(text, "true") == 0;
+    static const char *const words[] = {"no", "yes", "off", "on", "false", "true", "0", "1"};
 
-    if (!yes && strcmp(text, "no") != 0 && strcmp(text, "off") != 0 && strcmp(text, "false") != 0) {
-        return settings_fail("%s: %s is yes or no, not \"%s\"", where,
-                             def->name, text);
+    for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
+        if (strcasecmp(text, words[i]) == 0) {
+            *(bool *)field = i % 2 == 1;
+            return 0;
+        }
     }
-    *(bool *)field = yes;
-    return 0;
+    return settings_fail("%s: %s is yes or no, not \"%s\"", where, def->name, text);
 }
 
 int settings_set(struct settings *s, const struct setting *def,
@@ -330,7 +290,7 @@ int settings_set(struct settings *s, const struct setting *def,
         case MS:
         case SPAN:
         case SIZE:
-            return set_number(def, field, text, where);
+            return set_number(def, field, s->unclear[def - settings_table], text, where);
         case LEVEL:
             return set_level(def, field, text, where);
         case MEMBERS:

@@ -77,15 +77,9 @@ struct draft_change
     char lines[SETTING_LINES_BYTES];       /* with the change applied */
 };
 
-/* Catches typos that would delete all nodes' history at once. Nodes below min_free would even refuse the correction. */
-static bool is_plausible(const struct node *n, const struct settings *after, const char *key, const char *value, char *why)
+/* Nodes below min_free would even refuse the correction of a typo. */
+static bool is_plausible(const struct node *n, const struct settings *after, char *why)
 {
-    bool is_span = strcmp(key, "history") == 0 || strcmp(key, "archive_keep") == 0;
-
-    if (is_span && value != NULL && value[strspn(value, "0123456789")] == '\0' && strcmp(value, "0") != 0) {
-        snprintf(why, SETTINGS_WHY_BYTES, "give %s a unit: s, m, h or d", key);
-        return false;
-    }
     if (after->min_free_bytes > n->config->wanted.min_free_bytes && after->min_free_bytes > n->upkeep->free_bytes / 4) {
         snprintf(why, SETTINGS_WHY_BYTES, "min_free may rise to at most %lluM, a quarter of this node's free space",
                  (unsigned long long)(n->upkeep->free_bytes / 4 >> 20));
@@ -94,24 +88,58 @@ static bool is_plausible(const struct node *n, const struct settings *after, con
     return true;
 }
 
+/* Without history_bytes, the history's share of this node's disk. */
+static uint64_t history_limit(const struct node *n, const struct settings *s)
+{
+    return s->history_bytes != 0 ? s->history_bytes : (n->upkeep->free_bytes + n->history->status.bytes) / 2;
+}
+
+/* For a node without settings of its own, which may be one that is down. */
+static void describe_loss(const struct node *n, const struct settings *after, char out[SETTINGS_WHY_BYTES])
+{
+    char from[UNITS_TEXT_BYTES], to[UNITS_TEXT_BYTES];
+    struct settings before = {0};
+
+    (void)settings_merge(&before, n->config->lines, out);
+    out[0] = '\0';
+    if (after->history_s < before.history_s || after->archive_keep_s < before.archive_keep_s) {
+        bool is_history = after->history_s < before.history_s;
+        uint32_t span_s = is_history ? after->history_s : after->archive_keep_s;
+
+        snprintf(out, SETTINGS_WHY_BYTES, "This shortens the %s from %s to %s. It deletes all moments%s%s, and the "
+                 "databases that were dropped %s.", is_history ? "history" : "archive",
+                 units_print(UNITS_SECONDS, is_history ? before.history_s : before.archive_keep_s, from),
+                 units_print(UNITS_SECONDS, span_s, to), span_s > 0 ? " older than " : "", span_s > 0 ? to : "",
+                 span_s > 0 ? "before that" : "until now");
+    } else if (history_limit(n, after) < history_limit(n, &before)) {
+        snprintf(out, SETTINGS_WHY_BYTES, "This lowers the history's space to %s. Each node deletes its oldest moments "
+                 "until the rest fits; node %u has %s now.", units_print(UNITS_BYTES, history_limit(n, after) >> 20 << 20, to),
+                 n->settings.id, units_print(UNITS_BYTES, (n->history->status.bytes + 1023) >> 10 << 10, from));
+    }
+}
+
 static bool prepare(struct draft_change *d, const struct node *n, const char *key, const char *value, char *why)
 {
     struct settings own = n->config->wanted, bare = {0};
+    char spelled[VALUE_BYTES];
 
-    if (!settings_is_shared(key, why)) {
+    if (!settings_is_shared(key, why) || (value != NULL && !settings_spell_value(key, value, spelled, why))) {
         return false;
     }
-    value = value_to_store(n, key, value);
-    snprintf(d->change, sizeof d->change, "%s%s%s", key, value != NULL ? "=" : "", value != NULL ? value : "");
+    value = value_to_store(n, key, value != NULL ? spelled : NULL);
     memcpy(d->lines, n->config->lines, sizeof d->lines);
-    if (!setting_change_valid(d->change) || !setting_lines_change(d->lines, d->change)) {
+    if (snprintf(d->change, sizeof d->change, "%s%s%s", key, value != NULL ? "=" : "", value != NULL ? value : "") < 0 ||
+        !setting_change_valid(d->change) || !setting_lines_change(d->lines, d->change)) {
         snprintf(why, SETTINGS_WHY_BYTES, "the value is too long, has control characters, or is not UTF-8");
         return false;
     }
     /* A conflict that this node has already must not block other changes. */
-    return settings_merge(&bare, d->lines, why) &&
-           (settings_merge(&own, d->lines, why) || n->config->merge_error[0] != '\0') &&
-           is_plausible(n, &own, key, value, why);
+    if (!settings_merge(&bare, d->lines, why) ||
+        (!settings_merge(&own, d->lines, why) && n->config->merge_error[0] == '\0') || !is_plausible(n, &own, why)) {
+        return false;
+    }
+    describe_loss(n, &bare, why);
+    return true;
 }
 
 int config_check(const struct node *n, const char *key, const char *value, char why[SETTINGS_WHY_BYTES])
@@ -185,11 +213,20 @@ static void save(struct node *n)
 
 /* ---- Taking effect ------------------------------------------------------------------------- */
 
+static void merge(struct config *c, const char *lines)
+{
+    (void)settings_merge(&c->wanted, lines, c->merge_error);
+    if (settings_unclear(&c->wanted, c->unclear)) {
+        log_warn("settings_unclear", "reason=%s hint=%s", log_quote(c->unclear),
+                 log_quote("everything is kept until the setting has a clear unit"));
+    }
+}
+
 static void put_into_effect(struct node *n, const char *lines)
 {
     uint32_t max_clients = n->settings.max_clients, scrub_interval_ms = n->settings.scrub_interval_ms;
 
-    (void)settings_merge(&n->config->wanted, lines, n->config->merge_error);
+    merge(n->config, lines);
     settings_adopt(&n->settings, &n->config->wanted);
     if (n->settings.max_clients != max_clients) {
         descriptors_raise(&n->settings);
@@ -210,7 +247,7 @@ void config_start(struct node *n)
 
     c->wanted = n->settings;
     memcpy(c->saved, n->settings.shared, sizeof c->saved);
-    (void)settings_merge(&c->wanted, c->saved, c->merge_error);
+    merge(c, c->saved);
 }
 
 void config_reload(struct node *n)
@@ -254,5 +291,6 @@ void config_status(const struct node *n, struct node_status *s)
 
     notice_set(s, NOTICE_RELOAD, c->reload_error);
     notice_set(s, NOTICE_SETTINGS_IGNORED, c->merge_error);
+    notice_set(s, NOTICE_SETTINGS_UNCLEAR, c->unclear);
     notice_set(s, NOTICE_SETTINGS_UNSAVED, c->save_error != 0 ? strerror(c->save_error) : "");
 }

@@ -15,7 +15,7 @@ struct config
 {
     char lines[SETTING_LINES_BYTES];
     struct settings wanted;
-    char reload_error[SETTINGS_WHY_BYTES], merge_error[SETTINGS_WHY_BYTES]; /* "": none */
+    char reload_error[SETTINGS_WHY_BYTES], merge_error[SETTINGS_WHY_BYTES], unclear[SETTINGS_WHY_BYTES]; /* "": none */
 
     struct raft_guard_apply apply;
     bool is_applying;
@@ -37,7 +37,7 @@ bool config_decode(struct node *n, struct cursor *c);
 int config_encode(const struct node *n, struct buf *out);
 
 /* Could this node, and one without settings of its own, run with the change? value NULL: unset it.
- * FLO_OK or FLO_INVALID. */
+ * FLO_INVALID, or FLO_OK: then why says what the change would delete, or is "". */
 int config_check(const struct node *n, const char *key, const char *value, char why[SETTINGS_WHY_BYTES]);
 
 /* FLO_OK: the log has it. FLO_BUSY: it is on its way, so ask again. FLO_NOTLEADER, FLO_INVALID. */

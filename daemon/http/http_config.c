@@ -3,7 +3,7 @@
  *   GET /_raft/config                      this node's
  *   POST /_raft/config?name=N&value=V      to the leader: set the cluster's; or with &unset, remove it. 200 once it
  *                                          is in the log; 202: repeat the request. With &check, any node says
- *                                          whether it could run with the change */
+ *                                          whether it could run with the change, and what that deletes */
 #include <jansson.h>
 #include <string.h>
 
@@ -83,7 +83,8 @@ static enum MHD_Result change(const struct http_request *req)
         return http_reply_refusal(req->c, refusals, rc, why, NULL);
     }
     return http_reply_json(req->c, rc == FLO_OK ? MHD_HTTP_OK : MHD_HTTP_ACCEPTED,
-                           json_pack("{s:I}", "index", (json_int_t)n->raft.last_applied), NULL);
+                           json_pack("{s:I, s:s*}", "index", (json_int_t)n->raft.last_applied, "deletes",
+                                     rc == FLO_OK && why[0] != '\0' ? why : NULL), NULL);
 }
 
 enum MHD_Result http_config(struct http_request *req, const char *path, const char *name, const char *method)

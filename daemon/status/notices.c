@@ -13,6 +13,8 @@ static const struct
                        "correct them and reload again; it keeps the old ones for now, but could not restart"},
     [NOTICE_SETTINGS_IGNORED] = {"settings_ignored", "ignores some of the cluster's settings",
                                  "change the node's own settings or the cluster's; 'flotilla config' shows both"},
+    [NOTICE_SETTINGS_UNCLEAR] = {"settings_unclear", "keeps everything, because a setting is unclear",
+                                 "give it a unit where it is set; for the cluster's, use 'flotilla config set'"},
     [NOTICE_SETTINGS_UNSAVED] = {"settings_unsaved", "cannot save the cluster's settings for its next start",
                                  "make its directory writable, or free some disk space"},
     [NOTICE_ARCHIVE_ABSENT] = {"archive_absent", "has no archive, and makes no backups as leader",

@@ -1,9 +1,11 @@
 #!/usr/bin/python3
 """`flotilla config`, and what status says of settings and of the archive. Needs root."""
 import json
+import os
 import pathlib
 import shutil
 import signal
+import subprocess
 import threading
 import time
 
@@ -55,7 +57,7 @@ class TestSettings(ConfigTest):
         self.assertRegex(self.cli("config"), r"history +1,2 +cluster +7d .*differ.*\nhistory +3 +environment +1h .*overrides")
         self.assertNotIn("downgrade", self.cli("config", "set", "pipeline", "yes"))
         self.assertTrue(all(n.http("/status")[1]["pipeline"]["on"] for n in (a, b, c)))
-        self.assertRegex(self.cli("config", "unset", "history"), r"1,2 +default +1d")
+        self.assertRegex(self.cli("config", "unset", "history", "--yes"), r"1,2 +default +1d")
 
         self.assertIn("awaits a restart", self.cli("config", "set", "kv", "store"))
         self.restart(b)
@@ -67,8 +69,9 @@ class TestSettings(ConfigTest):
         third = shutil.disk_usage(a.dir).free // 3
         for name, value, words in (("histroy", "1h", "no setting"), ("history", "soon", "must be a number"),
                                    ("archive", "ftp://x", "archive:"), ("kv", "a\nb=1", "control characters"),
-                                   ("archive", "file:///" + "x" * 600, "too long"), ("election", "100", "4 times"),
-                                   ("archive_keep", "30", "a unit"), ("min_free", third, "min"),
+                                   ("archive", "file:///" + "x" * 600, "longer than"), ("election", "100ms", "4 times"),
+                                   ("archive_keep", "30", "a unit"), ("min_free", f"{third}B", "min"),
+                                   ("archive_keep", "6m", "6min or 180d"), ("commit_timeout", "120", "a unit"),
                                    *((local, "/x", "is local") for local in (
                                        "archive-keys", "sqlite_library", "sqlite_extensions", "listen", "insecure"))):
             self.assertIn(words, self.cli("config", "set", name, value, code=2))
@@ -78,9 +81,9 @@ class TestSettings(ConfigTest):
     def test_a_conflict_is_refused_and_keeps_no_node_from_starting(self):
         _, _, c = self.begin()
         self.restart(c, more_flags=["--election=400"])
-        self.assertIn("4 times", self.cli("config", "set", "heartbeat", "110", code=2))
+        self.assertIn("4 times", self.cli("config", "set", "heartbeat", "110ms", code=2))
         c.kill()
-        self.cli("config", "set", "heartbeat", "110")
+        self.cli("config", "set", "heartbeat", "110ms")
         for _ in range(2):
             c.start(more_flags=["--election=400"])
             wait_for("the notice", lambda: "settings_ignored" in causes(c) and (c.dir / "flotilla.id.settings").exists())
@@ -90,7 +93,7 @@ class TestSettings(ConfigTest):
         a, b, c = self.begin()
         c.kill()
         for value in "0", "9d":
-            self.cli("config", "set", "history", value)
+            self.cli("config", "set", "history", value, "--yes")
         before = len(b.log())
         self.restart(b)
         self.assertNotIn("setting_changed", b.log()[before:])
@@ -120,6 +123,65 @@ class TestSettings(ConfigTest):
         node.kill(signal.SIGHUP)
         self.wait_well()
         self.assertEqual([setting(node, name)["value"] for name in ("history", "pipeline")], ["2d", "yes"])
+
+
+class TestThePast(ConfigTest):
+
+    def stored(self, name):
+        return setting(self.cluster[1], name)["cluster"]
+
+    def test_shortening_it_says_what_goes_and_needs_a_yes(self):
+        self.begin(1)
+        self.cli("config", "set", "history", "2w")
+        self.cli("config", "set", "archive_keep", "30 days")
+        for words, said, after in ((["set", "history", "3d"], "history from 14d to 3d. It deletes all moments older", "3d"),
+                                   (["unset", "history"], "from 3d to 1d", None),
+                                   (["set", "history", "0"], "deletes all moments,", "0"),
+                                   (["unset", "archive_keep"], "archive from 30d to 7d", None),
+                                   (["set", "archive_keep", "6min"], "from 7d to 360s", "360s"),
+                                   (["set", "history_bytes", "2MB"], "space to 2M", "2M")):
+            before = self.stored(words[1])
+            self.assertRegex(self.cli("config", *words, code=1), f"(?s){said}.*--yes")
+            self.assertEqual(self.stored(words[1]), before)
+            self.assertIn(said, self.cli("config", *words, "--yes"))
+            self.assertEqual(self.stored(words[1]), after)
+
+    def test_a_terminal_is_asked(self):
+        node, = self.begin(1)
+        for answer, code, after in (b"\n", 1, None), (b"y\n", 0, "1h"):
+            master, slave = os.openpty()
+            self.addCleanup(os.close, master)
+            self.addCleanup(os.close, slave)
+            os.write(master, answer)
+            done = subprocess.run([harness.CLI, "config", "set", "history", "1h", "--nodes", f"127.0.0.1:{node.http_port}"],
+                                  stdin=slave, capture_output=True, text=True, timeout=120)
+            self.assertIn("[y/N]", done.stderr)
+            self.assertEqual((done.returncode, self.stored("history")), (code, after))
+
+    def test_http_demands_a_unit_too(self):
+        node, = self.begin(1)
+        for change in "history&value=7", "archive_keep&value=6m", "min_free&value=500":
+            self.assertEqual(node.http(f"/_raft/config?name={change}", "POST")[0], 400)
+        wait_for("the change", lambda: node.http("/_raft/config?name=archive_keep&value=2w", "POST")[0] == 200)
+        wait_for("its spelling", lambda: self.stored("archive_keep") == "14d")
+
+    def test_a_node_with_unclear_values_runs_keeps_everything_and_says_so(self):
+        def kept_days():
+            status = node.http("/status")[1]
+            return status["history"]["window_ms"] // 86400000, status["archive"]["keep_ms"] // 86400000
+        node, = self.begin(1)
+        file, url = self.cluster.base / "conf", f"file://{self.cluster.base}/archive"
+        file.write_text(f'archive = "{url}"; archive_keep = 1;')
+        self.restart(node, more_flags=[f"--config={file}"])
+        wait_for("the longest span", lambda: kept_days() == (1, 36600))
+        self.assertIn("event=settings_unclear", node.log())
+        self.assertIn("archive_keep = 1 needs a unit", self.cli("status", code=1))
+        wait_for("a restore", lambda: self.cluster.cli("restore", "app", "--from", url, "--to", "out.db").returncode == 0)
+        for text, days in ('history = "6m"; archive_keep = 2w;', (3660, 14)), ("history = 2d;", (2, 7)):
+            file.write_text(f'archive = "{url}"; {text}')
+            node.kill(signal.SIGHUP)
+            wait_for("the reload", lambda: kept_days() == days)
+            self.assertEqual("settings_unclear" in causes(node), "6m" in text)
 
 
 class TestArchive(ConfigTest):
@@ -232,6 +294,21 @@ class TestMachines(JoinTest):
         self.assertIn("the cluster had one", b.status())
         b.cli("config", "unset", "archive")
         b.cli("status")
+
+    def test_a_new_node_gets_no_unclear_value_but_an_old_one_keeps_running(self):
+        a, b = self.machine(), self.machine()
+        self.assertIn("6min or 180d", a.cli("init", code=2, env={"FLOTILLA_HISTORY": "6m"}))
+        a.cli("init")
+        b.dir.mkdir(parents=True)
+        file = b.dir / "flotillad.conf"
+        file.write_text("archive_keep = 7;\n")
+        self.assertIn("needs a unit", b.cli("join", a.invite(), code=2))
+        file.write_text("archive_keep = 2w;\n")
+        b.cli("join", a.invite())
+        b.cli("cluster", "stop")
+        file.write_text(file.read_text().replace("= 2w", "= 7"))
+        b.cli("cluster", "start")
+        self.assertIn("needs a unit", b.status())
 
     def test_an_admin_token_can_neither_change_them_nor_rotate(self):
         a, = self.cluster(1)

@@ -416,6 +416,7 @@ class TestNamesOfTheRelease(unittest.TestCase):
     def test_settings_and_their_defaults(self):
         def ask(_, flags):
             text = subprocess.check_output([harness.DAEMON, *flags.split()], text=True, env={}, timeout=60)
+            text = re.sub(r'"(\d+)d";', lambda days: f"{int(days[1]) * 86400};", text)  # 0.5.0 prints seconds
             return set(re.findall(r"^\w+ = .*;|(?<=  )--[a-z-]+", text, re.M))
         self.assert_kept(ask, ["--help", "--print-config --dir d --id 1 --members 1=127.0.0.1:7400"])
 

@@ -113,11 +113,12 @@ class TestTheManualsFile(unittest.TestCase):
         switches = re.findall(r'^(\w+) = "(?:yes|no)";', self.daemon("", "--print-config")[1], re.M)
         self.assertIn("join", switches)
         for key in switches:
-            for value, meaning in ("true", "yes"), ("false", "no"), ('"true"', "yes"), ('"no"', "no"):
+            for value, meaning in ("true", "yes"), ("false", "no"), ('"true"', "yes"), ("on", "yes"), ("no", "no"):
                 self.assertIn(f'{key} = "{meaning}";', self.daemon(f"{key} = {value};", "--print-config")[1])
 
     def test_other_values_are_refused_with_the_right_ones(self):
-        self.assertIn("true, false", self.daemon("join = yes;", "--check")[1])
+        self.assertIn("yes or no", self.daemon("join = sure;", "--check")[1])
+        self.assertIn("text in quotes", self.daemon("dir = /d;", "--check")[1])
         self.assertEqual(self.daemon("cluster = true;", "--check")[0], 2)
 
 

@@ -142,6 +142,8 @@ static void check_same(const struct settings *a, const struct settings *b)
     REQUIRE(a->snapshot_bytes == b->snapshot_bytes);
     REQUIRE(a->max_databases == b->max_databases);
     REQUIRE(a->max_clients == b->max_clients && a->log_level == b->log_level);
+    REQUIRE(a->history_s == b->history_s && a->history_bytes == b->history_bytes);
+    REQUIRE(a->archive_keep_s == b->archive_keep_s);
     REQUIRE(a->buffer_size == b->buffer_size);
     REQUIRE(a->drain_grace_ms == b->drain_grace_ms);
     REQUIRE(a->drain_duration_ms == b->drain_duration_ms);

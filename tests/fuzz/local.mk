@@ -27,6 +27,7 @@ FUZZ_TARGETS = \
     tests/fuzz/fuzz_name \
     tests/fuzz/fuzz_settings \
     tests/fuzz/fuzz_undo \
+    tests/fuzz/fuzz_units \
     tests/fuzz/fuzz_wal \
     tests/fuzz/fuzz_wire
 check_PROGRAMS += $(FUZZ_TARGETS)
@@ -63,6 +64,7 @@ tests_fuzz_fuzz_session_SOURCES = tests/fuzz/fuzz_session.c $(REPLAY)
 tests_fuzz_fuzz_name_SOURCES = tests/fuzz/fuzz_name.c $(REPLAY)
 tests_fuzz_fuzz_settings_SOURCES = tests/fuzz/fuzz_settings.c $(REPLAY)
 tests_fuzz_fuzz_undo_SOURCES = tests/fuzz/fuzz_undo.c $(FUZZ_UNDO) cli/text.c cli/sql/text.c $(REPLAY)
+tests_fuzz_fuzz_units_SOURCES = tests/fuzz/fuzz_units.c $(REPLAY)
 tests_fuzz_fuzz_wal_SOURCES = tests/fuzz/fuzz_wal.c $(REPLAY) $(FUZZ_FIXTURE)
 tests_fuzz_fuzz_wire_SOURCES = tests/fuzz/fuzz_wire.c $(REPLAY)
 

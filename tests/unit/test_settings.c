@@ -330,12 +330,12 @@ static void bad_values(void **state)
     refused(OK_FLAGS "--scrub-interval 0", "between 1000 and");
     refused(OK_FLAGS "--max-clients 65536", "between 1 and 65535");
     refused(OK_FLAGS "--max-clients -1", "must be a number, not \"-1\"");
-    refused(OK_FLAGS "--max-transaction 5T", "one with K, M or G");
+    refused(OK_FLAGS "--max-transaction 5X", "with K, M, G or T");
     refused(OK_FLAGS "--max-transaction 99999999999G", "between 65536 and");
     refused(OK_FLAGS "--max-transaction 99999999999999999999", "must be");
-    refused(OK_FLAGS "--commit-timeout 5K", "one with ms, s, m or h");
+    refused(OK_FLAGS "--commit-timeout 5K", "with ms, s, min or h");
     refused(OK_FLAGS "--buffer-size 0", "between 1 and 100000");
-    refused(OK_FLAGS "--drain-grace 2d", "one with ms, s, m or h");
+    refused(OK_FLAGS "--drain-grace 2d", "between 0 and 3600000");
     refused(OK_FLAGS "--drain-duration 3601s", "between 0 and 3600000");
     refused(OK_FLAGS "--kv a/b", "kv must be the name of a database");
     refused(OK_FLAGS "--kv .a", "kv must be the name of a database");
@@ -483,6 +483,95 @@ static void large_numbers(void **state)
     assert_string_equal(got.cluster, "\"5000000000");
 }
 
+/* With quotes or without. */
+static void values_are_read_as_people_type_them(void **state)
+{
+    static const struct
+    {
+        const char *size, *span, *on;
+        uint64_t bytes, seconds;
+    } cases[] = {{"1GB", "2w", "yes", 1 << 30, 14 * 86400},      {"1 GB", "1h30m", "on", 1 << 30, 5400},
+                 {"1GiB", "30 days", "Yes", 1 << 30, 2592000},   {"512m", "6min", "TRUE", 512 << 20, 360},
+                 {"1T", "1 day 2 Hours", "1", 1ull << 40, 93600}, {"2000000B", "1m30s", "ON", 1954 << 10, 90},
+                 {"0", "0", "true", 0, 0}};
+    char text[512];
+
+    (void)state;
+    for (size_t i = 0; i < 2 * (sizeof cases / sizeof *cases); i++) {
+        const char *q = i % 2 == 0 ? "\"" : "";
+
+        snprintf(text, sizeof text, "history_bytes = %s%s%s; history: %s%s%s # a = b\npipeline=%s%s%s\n"
+                 "prefer_leader = %s2, 3%s /* = c */ kv = \"k\" max_clients = 0x10, buffer_size = 5L,\n"
+                 "http_names = \"a=b;\"", q, cases[i / 2].size, q, q, cases[i / 2].span, q, q, cases[i / 2].on, q, q, q);
+        assert_int_equal(parse_bytes(text, strlen(text)), -1);
+        assert_int_equal(got.history_bytes, cases[i / 2].bytes);
+        assert_int_equal(got.history_s, cases[i / 2].seconds);
+        assert_true(got.pipeline && got.prefer_leader.n == 2 && got.max_clients == 16 && got.buffer_size == 5);
+        assert_string_equal(got.http_names, "a=b;");
+        assert_false(settings_unclear(&got, text));
+    }
+    assert_int_equal(PARSE_BYTES("members = \"1=a:1, 2=b:1,  3=c:1\";"), -1); /* checked, though a flag overrides it */
+}
+
+static void what_is_no_amount_is_refused(void **state)
+{
+    static const char *const lines[] = {"history = 1.5h;",      "history = 1h30;",       "history = 6 months;",
+                                        "history = 500ms;",     "history = \"\";",       "history = \"-1d\";",
+                                        "history = 1,5d;",      "history = 7.0;",        "history_bytes = 1G 1M;",
+                                        "history_bytes = 1e9;", "history_bytes = 1,000M;"};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) {
+        refused_in_file(lines[i], "must be a number");
+    }
+    refused_in_file("history = 18446744073709551615s 2s;", "must be between");
+    refused_in_file("history_bytes = 16777216T;", "must be between");
+}
+
+/* In each source. The check fails, but the daemon starts. */
+static void an_unclear_setting_deletes_nothing(void **state)
+{
+    char line[512], why[SETTINGS_WHY_BYTES];
+
+    (void)state;
+    snprintf(line, sizeof line, "FLOTILLA_HISTORY=6m " OK_FLAGS "--history-bytes 5000000 --config %s",
+             write_file("archive_keep = 7;"));
+    assert_int_equal(parse(line), -1);
+    assert_true(got.history_s >= 3650 * 86400 && got.archive_keep_s >= 3650 * 86400 && got.history_bytes >= 1ull << 50);
+    assert_true(settings_unclear(&got, why));
+    assert_non_null(strstr(why, "archive_keep = 7 needs a unit, such as 7d or 7s ("));
+    refused(strcat(line, " --check"), "/conf:1: archive-keep = 7 needs a unit");
+    refused("FLOTILLA_HISTORY=6m " OK_FLAGS "--history 1d --check", "write 6min or 180d");
+    refused(OK_FLAGS "--archive-keep 6M --check", "write 6min or 180d");
+    refused(OK_FLAGS "--history-bytes 5000000 --check", "needs a unit");
+
+    assert_int_equal(parse(OK_FLAGS), -1);
+    assert_true(settings_merge(&got, "archive_keep=6m\nmin_free=500\n", why));
+    assert_true(got.archive_keep_s >= 3650 * 86400 && got.min_free_bytes == 500 && settings_unclear(&got, why));
+    assert_true(settings_merge(&got, "archive_keep=360s\n", why));
+    assert_true(got.archive_keep_s == 360 && !settings_unclear(&got, why));
+}
+
+/* 0.5.0 reads one number with ms, s, m, h, K, M or G, and with d only for spans. */
+static void the_cluster_stores_clear_values_that_the_last_release_reads(void **state)
+{
+    static const char *const cases[][3] = {
+        {"archive_keep", "2w", "14d"},    {"history", "1h30m", "5400s"},  {"history", "0", "0"},
+        {"scrub_interval", "2d", "48h"},  {"close_after", "5m", "5m"},    {"history_bytes", "2 TB", "2048G"},
+        {"min_free", "1500B", "2K"},      {"pipeline", "ON", "yes"},      {"prefer_leader", "1, 2", "1,2"},
+        {"max_clients", "7", "7"},        {"history", "7", NULL},         {"archive_keep", "6m", NULL},
+        {"commit_timeout", "120", NULL},  {"min_free", "500", NULL}};
+    char value[VALUE_BYTES], why[SETTINGS_WHY_BYTES];
+
+    (void)state;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        assert_int_equal(settings_spell_value(cases[i][0], cases[i][1], value, why), cases[i][2] != NULL);
+        if (cases[i][2] != NULL) {
+            assert_string_equal(value, cases[i][2]);
+        }
+    }
+}
+
 static void includes(void **state)
 {
     static const char inner[] = "\xef\xbb\xbfmin_free = 5000000000;\nmax_clients = 0;\n";
@@ -496,6 +585,8 @@ static void includes(void **state)
     assert_int_equal(got.heartbeat_ms, 20);
     write_bytes("inner", inner, sizeof inner - 1);
     refused_in_file(text, "/inner:2: max-clients must be between");
+    write_bytes("inner", "history = 2w;", 13); /* the command could not read it */
+    refused_in_file(text, "/inner:1: syntax error");
     write_bytes("inner", "heartbeat = 30;", 15);
     refused_in_file(text, "/conf:1: heartbeat was set before, in ");
     snprintf(text, sizeof text, "@include \"%s\"", path_of("conf"));
@@ -625,6 +716,10 @@ int main(void)
         cmocka_unit_test(bad_files),
         cmocka_unit_test(encodings),
         cmocka_unit_test(large_numbers),
+        cmocka_unit_test(values_are_read_as_people_type_them),
+        cmocka_unit_test(what_is_no_amount_is_refused),
+        cmocka_unit_test(an_unclear_setting_deletes_nothing),
+        cmocka_unit_test(the_cluster_stores_clear_values_that_the_last_release_reads),
         cmocka_unit_test(includes),
         cmocka_unit_test(not_a_text),
         cmocka_unit_test(unknown_variables),
