@@ -30,6 +30,7 @@ struct row_value
     double real;
     const uint8_t *bytes; /* text is converted from UTF-16, and need not be valid UTF-8 */
     size_t n;
+    bool is_unsure; /* the row is older than the column, and SQLite's versions read its DEFAULT differently */
 };
 
 /* VIRTUAL generated columns are left out, because they are not in the pages. */

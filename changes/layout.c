@@ -85,6 +85,24 @@ static bool has_real_affinity(const char *type)
     return strcasestr(type, "REAL") || strcasestr(type, "FLOA") || strcasestr(type, "DOUB");
 }
 
+/* True if SQLite's versions read this DEFAULT differently in a record that lacks the column. Older ones take 2.0 for
+ * 2 and a long hexadecimal number for text, round twice, and give a TEXT column the integer of TRUE. */
+static bool is_unsure(const char *by_default, const char *type)
+{
+    const char *p = by_default + strspn(by_default, "( +"), *number = p + (*p == '-' || *p == '\'');
+    const char *behind = number + strspn(number, "0123456789");
+    bool is_text = strcasestr(type, "CHAR") || strcasestr(type, "CLOB") || strcasestr(type, "TEXT");
+    bool is_untyped = *type == '\0' || strcasestr(type, "BLOB") || sqlite3_stricmp(type, "ANY") == 0;
+    double real = strtod(number, NULL);
+    bool is_whole = fabs(real) < 0x1p63 && real == (double)(int64_t)real;
+
+    if (*behind == '.' || (behind > number && tolower((unsigned char)*behind) == 'e')) {
+        return !is_text && (real != (double)strtold(number, NULL) || (is_untyped && *p != '\'' && is_whole));
+    }
+    return behind > number ? *p != '\'' && *number == '0' && real > INT32_MAX
+                           : *p == '-' || sql_is(p, "CAST") || (is_text && (sql_is(p, "TRUE") || sql_is(p, "FALSE")));
+}
+
 static int take_table(struct layout *l, sqlite3_stmt *q)
 {
     l->n_positions = sqlite3_column_int(q, 3);
@@ -123,6 +141,7 @@ static int take_column(struct layout *l, sqlite3_stmt *q)
         return SQLITE_NOMEM;
     }
     l->columns[i].is_real = has_real_affinity(l->columns[i].type);
+    l->columns[i].missing.is_unsure = by_default != NULL && is_unsure(by_default, l->columns[i].type);
     return SQLITE_OK;
 }
 
@@ -323,6 +342,6 @@ bool layout_extends(const struct layout *before, const struct layout *after)
 bool row_value_equal(const struct row_value *a, const struct row_value *b)
 {
     return a->type == b->type && a->integer == b->integer && a->real == b->real &&
-           !signbit(a->real) == !signbit(b->real) && a->n == b->n &&
+           !signbit(a->real) == !signbit(b->real) && a->n == b->n && a->is_unsure == b->is_unsure &&
            (a->n == 0 || memcmp(a->bytes, b->bytes, a->n) == 0);
 }

@@ -44,7 +44,7 @@ void layout_free(struct layout *l);
  * as ALTER TABLE can. */
 bool layout_extends(const struct layout *before, const struct layout *after);
 
-/* The same type and bits: 1 is not 1.0, and 0.0 is not -0.0. */
+/* The same type and bits: 1 is not 1.0, and 0.0 is not -0.0. Nor is an unsure value a stored one. */
 bool row_value_equal(const struct row_value *a, const struct row_value *b);
 
 #endif

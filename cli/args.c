@@ -100,6 +100,7 @@ static void take_common_rows(struct taken *t, struct args *a, uint64_t allowed)
         {"table", ARG_TABLE, .text = a->tables, .n = &a->n_tables, .max = ARG_TABLES_MAX},
         {"from", ARG_AFTER, .text = &a->after},
         {"allow-orphans", ARG_ORPHANS, .flag = &a->allow_orphans},
+        {"trust-ids", ARG_ORPHANS, .flag = &a->trust_ids},
         {"merge", ARG_MERGE, .flag = &a->merge},
         {"skip-conflicts", ARG_SKIP, .flag = &a->skip_conflicts},
         {"follow", ARG_FOLLOW, .flag = &a->follow},

@@ -118,7 +118,7 @@ enum {
     ARG_FOLLOW = 1ull << 45,
     ARG_SNAPSHOT = 1ull << 46,
     ARG_SQL = 1ull << 47,
-    ARG_ORPHANS = 1ull << 48,
+    ARG_ORPHANS = 1ull << 48, /* and --trust-ids */
     ARG_ADDRESS = 1ull << 50,
     ARG_LISTEN = 1ull << 51,
     ARG_REPLACE = 1ull << 52,
@@ -171,7 +171,7 @@ struct args
     bool match;
     bool integrity;
     bool follow;
-    bool allow_orphans;
+    bool allow_orphans, trust_ids;
     bool merge;
     bool skip_conflicts;
     bool snapshot;

@@ -1,7 +1,7 @@
 # The flotilla command.
 
 undo_sources = cli/undo/computed.c cli/undo/conflicts.c cli/undo/download.c cli/undo/foreign.c \
-    cli/undo/merge.c cli/undo/moved.c cli/undo/order.c cli/undo/parents.c cli/undo/plan.c \
+    cli/undo/ids.c cli/undo/merge.c cli/undo/moved.c cli/undo/order.c cli/undo/parents.c cli/undo/plan.c \
     cli/undo/preview.c cli/undo/run.c \
     cli/undo/script.c cli/undo/since.c cli/undo/spool.c cli/undo/sql.c cli/undo/table.c \
     cli/undo/values.c cli/undo/verify.c cli/undo/virtual.c

@@ -21,7 +21,8 @@
 static const char usage[] =
     "usage: flotilla undo DB TXID[..TXID] [--table NAME] [--merge] [--skip-conflicts]\n"
     "                     [--sql] [--yes] [--dir D | --nodes HOST:PORT,…]\n"
-    "                     [--allow-orphans] [--node N] [--timeout S] [-o table|json]\n"
+    "                     [--allow-orphans] [--trust-ids] [--node N] [--timeout S]\n"
+    "                     [-o table|json]\n"
     "\n"
     "Put the rows that transactions have changed back as they were. Later writes\n"
     "stay. It shows what it will do, asks, and writes one ordinary transaction, which\n"
@@ -36,6 +37,7 @@ static const char usage[] =
     "  --sql            change nothing, and print a script for the sqlite3 shell\n"
     "  --yes            do not ask; without a terminal it has to be given\n"
     "  --allow-orphans  do not check foreign keys, if the application does not either\n"
+    "  --trust-ids      restore rows whose ids may now mean other rows; check first\n"
     "  --node N         write through this node; else through any that runs here\n"
     "  --timeout S      seconds to wait for nodes and other writers (default 30)\n"
     "  -o, --output F   table (default) or json\n"

@@ -122,12 +122,16 @@ void undo_find_computed(struct undo *u, struct undo_table *t)
     t->indexes = must(calloc(json_array_size(indexes) + 1, sizeof *t->indexes));
     for (size_t i = 0; i < json_array_size(indexes); i++) {
         unsigned dialect = dialect_of_index(u->db, cell_of(indexes, i, 0));
+        bool is_partial = strcmp(cell_of(indexes, i, 2), "1") == 0;
 
-        if (dialect != 0) {
+        if (is_partial && strpbrk(term_tail(cell_of(indexes, i, 1)).start, "+-*/%") != NULL) {
+            dialect |= INDEX_COMPUTED; /* the result may be a real, whose text differs between versions */
+        }
+        if (dialect != 0 || is_partial) {
             t->indexes[t->n_indexes] = (struct undo_index){.name = cell_of(indexes, i, 0),
                                                            .sql = cell_of(indexes, i, 1),
                                                            .is_computed = (dialect & INDEX_COMPUTED) != 0,
-                                                           .is_partial = strcmp(cell_of(indexes, i, 2), "1") == 0};
+                                                           .is_partial = is_partial};
             read_index(u, &d, &t->indexes[t->n_indexes++]);
         }
     }

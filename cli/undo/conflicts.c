@@ -171,6 +171,10 @@ static void judge_table(struct undo *u, struct undo_table *t)
         undo_merge(u, t);
     }
     undo_collect(u, t->target, select_twins(u, t));
+    undo_collect(u, t->target, undo_text(u,
+        "SELECT s.id, %s || ' is older than its column ' || unsure || ', whose DEFAULT depends on the version of SQLite: "
+        "copy the old row with the application''s SQLite (backup.md)' FROM temp.%s s CROSS JOIN undo_rows USING (id) "
+        "WHERE unsure NOT NULL", undo_row_name(u, t, "s.$s"), t->spool[BEFORE]));
     if (t->is_keyless) {
         const char *is_deleted = undo_text(u, "s.id NOT IN (SELECT id FROM temp.%s)", t->spool[AFTER]);
 

@@ -28,7 +28,8 @@ static void include_groups(const struct undo_table *t, sqlite3_stmt *differences
 /* Also removes the rows that have ended as they began. */
 void undo_find_mistaken_columns(struct undo *u, const struct undo_table *t)
 {
-    const char *sql = undo_text(u, "SELECT id, %s FROM temp.%s s JOIN temp.%s a USING (id)",
+    const char *sql = undo_text(u, "SELECT id, %s FROM temp.%s s JOIN temp.%s a USING (id) "
+                                   "WHERE (SELECT unsure FROM undo_rows WHERE id = s.id) IS NULL",
                                 undo_list(u, &t->stored, undo_differs(u, t, "a.$s"), ", "), t->spool[BEFORE],
                                 t->spool[AFTER]);
     sqlite3_stmt *differences = undo_prepare(u, t->name, sql);

@@ -182,6 +182,8 @@ void undo_close(struct undo *u)
     json_decref(u->pool);
     json_decref(u->old_schema);
     json_decref(u->conflicts);
+    json_decref(u->guesses);
+    free(u->watched.of);
     free(u->references);
     free(u->steps);
     free(u->time);

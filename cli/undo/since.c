@@ -109,6 +109,9 @@ static void see_change(struct reading *r, struct undo_change *c)
     if (undo_writes(t) && (uint64_t)c->txid > u->last) {
         see_row(u, t, c);
     }
+    if (undo_find_column(&u->watched, name) != NULL) {
+        undo_see_id(u, name, c);
+    }
     for (size_t i = 0; i < u->n_references; i++) {
         if (u->references[i].moves != NULL && sqlite3_stricmp(u->references[i].parent, name) == 0) {
             undo_see_parent(u, &u->references[i], c);
@@ -167,6 +170,9 @@ static void add_table(struct undo *u, struct undo_columns *tables, const char *n
 
 static void add_relatives(struct undo *u, struct undo_columns *tables, bool only_changed)
 {
+    for (unsigned i = 0; i < u->watched.n; i++) {
+        add_table(u, tables, u->watched.of[i].name, only_changed);
+    }
     for (size_t i = 0; i < u->n_references; i++) {
         if (u->references[i].moves != NULL) {
             add_table(u, tables, u->references[i].parent, only_changed);
@@ -186,6 +192,7 @@ void undo_read_since(struct undo *u, uint64_t txid)
                      "CREATE INDEX temp.undo_writes_by_row ON undo_writes(id, place, txid);"
                      "CREATE TEMP TABLE undo_twins(tab, digest, n, PRIMARY KEY (tab, digest)) WITHOUT ROWID");
         undo_watch_parents(u);
+        undo_watch_ids(u);
         add_relatives(u, &tables, true);
         read_range(u, &tables, u->first - 1, u->last); /* a key can also be reused within the mistake */
         u->read_to = u->last;

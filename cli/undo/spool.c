@@ -6,6 +6,7 @@
  *   digest        of the before-image, if only a rowid identifies it
  *   deleted_at    the last transaction of the mistake that deleted it, or 0
  *   is_replaced   a later one gave its key to a new row
+ *   unsure        a column whose value in the before-image the history does not know
  *   mask          see merge.c */
 #include <stdlib.h>
 
@@ -14,7 +15,7 @@
 void undo_spool_begin(struct undo *u)
 {
     undo_exec(u, "CREATE TEMP TABLE undo_rows(id INTEGER PRIMARY KEY, tab, key, digest, deleted_at, "
-                 "is_replaced DEFAULT 0, mask, UNIQUE (tab, key));"
+                 "is_replaced DEFAULT 0, unsure, mask, UNIQUE (tab, key));"
                  "CREATE INDEX temp.undo_digests ON undo_rows(digest, tab) WHERE digest NOT NULL;"
                  "CREATE TEMP TABLE undo_links(link INT, image INT, id INT, PRIMARY KEY (link, image, id)) WITHOUT ROWID;"
                  "CREATE INDEX temp.undo_links_by_row ON undo_links(id);"
@@ -102,9 +103,9 @@ void undo_spool_change(struct undo *u, struct undo_table *t, const struct undo_c
     long long id, deleted_at = c->images[AFTER] == NULL ? c->txid : 0;
     char *key = key_of(c);
 
-    if (undo_call(u, "INSERT OR IGNORE INTO undo_rows(tab, key, digest, deleted_at) VALUES (?, ?, nullif(?, 0), ?)",
-                  "itii", t->number, key, undo_lacks_key(t, c) ? undo_row_digest(t, c->images[BEFORE]) : 0,
-                  deleted_at) > 0) {
+    if (undo_call(u, "INSERT OR IGNORE INTO undo_rows(tab, key, digest, deleted_at, unsure) VALUES (?, ?, nullif(?, 0), ?, ?)",
+                  "itiit", t->number, key, undo_lacks_key(t, c) ? undo_row_digest(t, c->images[BEFORE]) : 0,
+                  deleted_at, json_string_value(json_object_get(c->json, "unsure"))) > 0) {
         id = sqlite3_last_insert_rowid(u->db);
         add_image(u, t, id, c, BEFORE);
     } else {

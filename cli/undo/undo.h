@@ -153,6 +153,8 @@ struct undo
     char *time;                       /* of the last transaction, for people; NULL until all of it has come */
     struct undo_table *tables;        /* that the mistake has changed */
     struct undo_reference *references;
+    json_t *guesses;                  /* of what columns refer to (ids.c)… */
+    struct undo_columns watched;      /* …and the names of those tables */
     struct undo_step *steps;
     struct undo_statement *statements;
     size_t n_references, n_steps, n_statements;
@@ -275,6 +277,9 @@ void undo_watch_parents(struct undo *u);
 void undo_see_parent(struct undo *u, const struct undo_reference *r, const struct undo_change *c);
 void undo_see_child(struct undo_reference *r, const struct undo_change *c);
 
+void undo_watch_ids(struct undo *u); /* ids.c */
+void undo_see_id(struct undo *u, const char *table, const struct undo_change *c);
+
 /* ---- 3. Conflicts -------------------------------------------------------------------------- */
 
 /* conflicts.c. Adapts the spool to what has happened since; ROLLBACK takes that back. */
@@ -299,6 +304,7 @@ void undo_collect_moved(struct undo *u, const struct undo_table *t);
 
 void undo_merge(struct undo *u, const struct undo_table *t); /* merge.c */
 void undo_collect_new_parents(struct undo *u);               /* parents.c */
+void undo_collect_guess(struct undo *u, json_t *guess);      /* ids.c */
 
 /* verify.c: refuses unless this SQLite writes the indexes as the application's does. A script gets a note. */
 void undo_verify_indexes(struct undo *u);

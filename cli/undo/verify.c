@@ -17,11 +17,36 @@
 
 /* ---- The entries --------------------------------------------------------------------------- */
 
+static bool has_index(struct undo *u, const struct undo_index *index)
+{
+    return index->sql[0] == '\0' ||
+           undo_number(undo_query(u, "SELECT 1 FROM sqlite_schema WHERE sql = %Q", index->sql)) > 0;
+}
+
+/* Newer versions of integrity_check miss surplus entries in a partial index, so they are counted. Only dbstat sees
+ * them all, because a query may search the index by its WHERE. A schema is named only for the shell, which has dbstat. */
 const char *undo_select_findings(struct undo *u, const struct undo_table *t, const char *schema)
 {
+    const char *in = schema != NULL ? schema : "main";
+    const char *sql = undo_text(u, "SELECT integrity_check AS finding FROM pragma_integrity_check(%Q%s)", t->name,
+                                schema != NULL ? undo_text(u, ", %Q", schema) : "");
+
+    for (unsigned i = 0; i < t->n_indexes; i++) {
+        const struct undo_index *index = &t->indexes[i];
+        const char *where = term_tail(index->sql).start;
+        const char *entries = schema != NULL || sqlite3_compileoption_used("ENABLE_DBSTAT_VTAB")
+            ? undo_text(u, "sum(ncell) FROM dbstat(%Q) WHERE name = (SELECT name FROM %s.sqlite_schema WHERE sql = %Q)",
+                        in, in, index->sql)
+            : undo_text(u, "count(*) FROM main.\"%w\" INDEXED BY \"%w\" %s\n", t->name, index->name, where);
+
+        if (index->is_partial && has_index(u, index)) {
+            sql = undo_text(u, "%s\n  UNION ALL SELECT 'wrong # of entries in index %q' WHERE (SELECT %s)\n"
+                               "  <> (SELECT count(*) FROM %s.\"%w\" NOT INDEXED %s\n)",
+                            sql, index->name, entries, in, t->name, where);
+        }
+    }
     return undo_text(u, "SELECT 'this SQLite disagrees with the one that wrote %q, or the table is damaged: ' || "
-                        "integrity_check AS reason\n  FROM pragma_integrity_check(%Q%s) WHERE integrity_check <> 'ok'",
-                     t->name, t->name, schema != NULL ? undo_text(u, ", %Q", schema) : "");
+                        "finding AS reason\n  FROM (%s) WHERE finding <> 'ok'", t->name, sql);
 }
 
 static const char *check_integrity(struct undo *u, const struct undo_table *t)
@@ -48,12 +73,6 @@ static const char *open_past(struct undo *u, struct undo *past)
         return undo_text(u, "%s", why);
     }
     return dialect_read_schema(past->db, NULL) == SQLITE_OK ? NULL : undo_text(u, "%s: %s", path, sqlite3_errmsg(past->db));
-}
-
-static bool has_index(struct undo *u, const struct undo_index *index)
-{
-    return index->sql[0] == '\0' ||
-           undo_number(undo_query(u, "SELECT 1 FROM sqlite_schema WHERE sql = %Q", index->sql)) > 0;
 }
 
 static const char *check_entries(struct undo *u, struct undo *past, struct undo_table *t)

@@ -11,7 +11,7 @@
 #define PART_BYTES (64u << 10)
 #define END_BYTES 256 /* of an event's head, and of its tail */
 
-/* Set in the count of a transaction's changes from the first one that release 4b5889e5 lists differently. That
+/* Set in the count of a transaction's changes from the first one that an earlier release lists differently. That
  * release and this one then refuse each other's cursors, instead of resuming at a wrong row. */
 #define REVISED (1ull << 48)
 
@@ -220,17 +220,27 @@ static void put_key(struct writer *w, const struct row_change *c)
 static int on_row(void *data, const struct row_change *c)
 {
     enum op op = c->before == NULL ? OP_CREATE : c->after == NULL ? OP_DELETE : OP_UPDATE;
+    const char *unsure = NULL;
     struct writer *w = data;
 
     if (w->query->form & FORM_SUMMARY) {
         return count(w, op, c->shape->table);
     }
-    if (begin_change(w, op, c->shape->table, !query_has_table(w->query, c->shape->table))) {
+    for (unsigned i = 0; i < c->shape->n_columns; i++) {
+        if ((c->before != NULL && c->before[i].is_unsure) || (c->after != NULL && c->after[i].is_unsure)) {
+            unsure = c->shape->columns[i];
+        }
+    }
+    if (begin_change(w, op, c->shape->table, !query_has_table(w->query, c->shape->table) || (unsure && op == OP_UPDATE))) {
         put_key(w, c);
         put(w, ",\"before\":", "\t");
         put_columns(w, c->shape, c->before, NULL, c->shape->n_columns);
         put(w, ",\"after\":", "\t");
         put_columns(w, c->shape, c->after, NULL, c->shape->n_columns);
+        if (unsure != NULL && w->query->form != FORM_FIELDS) {
+            output_text(w->out, ",\"unsure\":");
+            output_name(w->out, unsure);
+        }
         put(w, "}", "\n");
     }
     return w->out->rc;

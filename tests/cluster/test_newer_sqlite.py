@@ -206,6 +206,19 @@ class TestWithoutSettings(NewerTest):
             self.write(c, later)
             self.assertIn("--sql", self.cli("undo", self.database, txid, "--yes", codes=[1]).stderr)
 
+    def test_a_partial_index_that_this_sqlite_would_fill_differently_is_refused(self):
+        c = self.application()
+        own = beside("CREATE INDEX i ON t(id) WHERE lower(x) = 'évry'", rows="('Évry'), ('Paris')")
+        real = [TABLE + " TEXT, price REAL DEFAULT 1)", "CREATE INDEX i ON t(id) WHERE x = price / 3"], "(1.0 / 3)"
+        for feature, env, later in [(own, {}, []), (own, self.host, []), (real, {}, []),
+                                    ((real[0][:1], real[1]), {}, real[0][1:])]:
+            c.sql("DROP TABLE IF EXISTS t")
+            self.create(c, feature)
+            txid = self.write(c, "DELETE FROM t WHERE id = 1")
+            self.write(c, *later)
+            with mock.patch.dict(self.cluster.env, env):
+                self.assertIn("might damage an index", self.cli("undo", self.database, txid, "--yes", codes=[1]).stderr)
+
     def test_the_dump_of_a_virtual_table_has_the_tables_that_its_module_does_not_declare(self):
         self.write(self.application(), "CREATE TABLE v_chunks00 AS SELECT 'vector'", "CREATE TABLE value(x)",
                    "PRAGMA writable_schema = ON",

@@ -312,6 +312,31 @@ class TestUndo(UndoTest):
                                  "DELETE FROM {} WHERE b = 3", "INSERT INTO {}(a, b) VALUES ('new', 3)"))
         self.assertNotIn("\x1b", self.cli(self.position(), code=1).stderr)
 
+    def test_a_row_that_is_older_than_its_column_keeps_the_default_or_is_refused(self):
+        sure = ["DEFAULT 2.5", "REAL DEFAULT 2.0", "TEXT DEFAULT 2.0", "BOOLEAN DEFAULT FALSE", "DEFAULT -7", "DEFAULT 0x10",
+                "DEFAULT '2.0'", "DEFAULT X'00'", "INT DEFAULT 4294967296", "TEXT DEFAULT 'false'"]
+        unsure = ["TEXT DEFAULT FALSE", "VARCHAR(5) DEFAULT (TRUE)", "DEFAULT 2.0", "BLOB DEFAULT -1e3",
+                  "INTEGER DEFAULT 0x100000000", "TEXT DEFAULT 04294967296"]
+        for column in sure + unsure:
+            with self.subTest(column):
+                self.commit("DROP TABLE IF EXISTS t", "CREATE TABLE t(id INTEGER PRIMARY KEY)", "INSERT INTO t VALUES (1)")
+                self.commit(f"ALTER TABLE t ADD c {column}", "INSERT INTO t(id) VALUES (2)")
+                before, txid = self.content(), self.commit("DELETE FROM t")
+                if column in sure:
+                    self.undo(txid)
+                    self.assertEqual(self.content(), before)
+                else:
+                    self.assertNotIn("id=2", self.assert_refuses(txid, "t (id=1) is older than its column c"))
+
+    def test_a_write_over_an_unsure_default_is_in_the_stream_even_if_the_node_reads_the_same(self):
+        self.commit("CREATE TABLE t(id INTEGER PRIMARY KEY)", "INSERT INTO t VALUES (1)")
+        self.commit("ALTER TABLE t ADD c DEFAULT 2.0")
+        txid = self.commit("UPDATE t SET c = c")
+        stream = self.cluster.cli("changes", self.database, "--from", str(txid - 1), "-o", "json").stdout
+        event = json.loads(stream.splitlines()[0])
+        self.assertEqual([change["unsure"] for change in event["changes"]], ["c"])
+        self.assert_refuses(txid, "t (id=1) is older than its column c")
+
     def test_a_reused_rowid_stays_with_the_later_row(self):
         self.commit("CREATE TABLE keyed(k PRIMARY KEY)", "CREATE TABLE bare(k)")
         for table in "keyed", "bare":
@@ -352,6 +377,17 @@ class TestUndo(UndoTest):
             txid = self.commit(f"DELETE FROM t{action}")
             self.commit(f"INSERT INTO t{action} VALUES (4, 'b')")
             self.assertNotIn("(id=1)", self.assert_refuses(txid, "(id=2): UNIQUE constraint failed"))
+
+    def test_partial_indexes_are_kept_whole(self):
+        self.commit(*NOTES, "CREATE UNIQUE INDEX a ON note(text) WHERE note.text > 'c' -- the rest",
+                    "CREATE INDEX b ON note(id) WHERE text IS NULL",
+                    "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 500) "
+                    "INSERT INTO note(text) SELECT i || hex(zeroblob(i * 3)) FROM n "
+                    "UNION SELECT 'z' || hex(zeroblob(i * 3)) FROM n")
+        self.assert_undoes("DELETE FROM note WHERE id % 2", "UPDATE note SET text = NULL WHERE id = 2")
+        txid = self.commit("DELETE FROM note")
+        self.commit("CREATE INDEX c ON note(text) WHERE id > 1")
+        self.undo(txid)
 
     def test_it_works_through_a_drained_node(self):
         self.commit("CREATE TABLE t(x)")
@@ -413,6 +449,7 @@ class TestUndo(UndoTest):
             self.assertIn("use --sql", self.cli(self.position(), "--yes", code=1).stderr)
             done = self.shell(self.cli(self.position(), "--sql").stdout + f"SELECT x FROM {name};")
             self.assertEqual((done.stderr, done.stdout.split()[-1]), ("", "1"))
+        self.shell("CREATE TABLE texts(k COLLATE uint PRIMARY KEY, x) WITHOUT ROWID;")  # note.text might refer to it
         self.undo(self.commit("DELETE FROM note"))
 
     # ---- Virtual tables -------------------------------------------------------

@@ -19,6 +19,7 @@ ACCOUNTS = ["CREATE TABLE account(id INTEGER PRIMARY KEY, name)",
             "INSERT INTO account VALUES (1, 'first'), (2, 'leaver')",
             "INSERT INTO note VALUES (1, 1, 'mine'), (2, 2, 'private')"]
 LEAVE, JOIN = "DELETE FROM account WHERE id = 2", "INSERT INTO account(name) VALUES ('newcomer')"
+STRANGER = "INSERT INTO account(email) VALUES ('stranger')"
 
 
 def undone_by_model(mistake, since, merges):
@@ -244,6 +245,79 @@ class TestLate(UndoTest):
                     "INSERT INTO t VALUES ('Özil'), ('émile'), ('_'), ('z')")
         txid = self.commit("DELETE FROM t")
         self.commit("INSERT INTO t VALUES ('ähre')")
+        self.undo(txid)
+
+    # ---- Ids that may have passed to another row ------------------------------
+
+    def accounts(self, account, reference, *rows):
+        """Ann is the last account, so SQLite reuses her id. She has one note."""
+        self.commit("DROP TABLE IF EXISTS note", "DROP TABLE IF EXISTS account", f"CREATE TABLE account({account})",
+                    f"CREATE TABLE note(id INTEGER PRIMARY KEY, {reference}, text)", *rows,
+                    "INSERT INTO account(email) VALUES ('ann')", "INSERT INTO note VALUES (1, last_insert_rowid(), 'private')")
+
+    def test_rows_do_not_go_to_a_stranger_without_a_foreign_key(self):
+        with_id, with_rowid = "id INTEGER PRIMARY KEY, email", "email TEXT PRIMARY KEY"
+        for account, reference, flags in [
+                (with_rowid, "account_id", []), (with_rowid, "note_owner_id", []), ("email", "owner TEXT", []),
+                (with_id, "account_id", ["--skip-conflicts"]), (with_id, "owner", ["--skip-conflicts"]),
+                (with_id, "accountId DEFAULT 0", ["--table", "note"]), (with_id, "owner", ["--table", "note"])]:
+            with self.subTest(f"{account}; {reference}; {flags}"):
+                self.accounts(account, reference)
+                txid = self.commit("DELETE FROM note", "DELETE FROM account")
+                self.commit(STRANGER)
+                done = self.cluster.cli("undo", self.database, str(txid), "--yes", *flags)
+                self.assertRegex(done.stderr, r"note \(id=1\) cannot come back.*account.*--trust-ids")
+                self.assertEqual((done.returncode, self.rows("note")), (1, []))
+                self.undo(txid, "--trust-ids", *flags)
+                self.assertEqual(len(self.rows("note")), 1)
+
+    def test_nor_to_one_that_took_the_id_in_one_later_transaction_or_in_two(self):
+        others = f"{series(20)} INSERT INTO account(email) SELECT 'user' || i FROM series"
+        for reference in "owner REFERENCES account", "account_id":
+            for more, rows in [("", []), (", plan DEFAULT 'free'", []), (", plan", [others])]:
+                leave, plans = "DELETE FROM account WHERE email = 'ann'", ["UPDATE account SET plan = 'free'"] * bool(more)
+                for later in [(leave, STRANGER, *plans)], [(leave,), (STRANGER,)]:
+                    self.accounts("id INTEGER PRIMARY KEY, email" + more, reference, *rows)
+                    txid = self.commit("DELETE FROM note", *plans)
+                    for statements in later:
+                        self.commit(*statements)
+                    self.assertIn("note (id=1) cannot come back", self.cli(txid, "--table", "note", "--yes", code=1).stderr)
+
+    def test_nor_to_a_stranger_in_their_own_table_or_one_who_comes_while_it_asks(self):
+        self.commit("CREATE TABLE post(id INTEGER PRIMARY KEY, parent_id, text)",
+                    "INSERT INTO post VALUES (1, NULL, 'question'), (2, 1, 'answer'), (3, NULL, 'other')")
+        with self.asking(self.commit("DELETE FROM post"), b"y\n", 0, "post (id=2) cannot come back", "--skip-conflicts"):
+            self.commit("INSERT INTO post(text) VALUES ('new')")
+        self.assertEqual(self.rows("post"), [(1, None, "new"), (3, None, "other")])
+
+    def test_a_mistake_that_replaced_the_parent_is_undone_unless_the_stranger_has_rows(self):
+        self.accounts("id INTEGER PRIMARY KEY, email", "owner REFERENCES account")
+        mistake = "DELETE FROM note", "DELETE FROM account", STRANGER
+        self.assert_undoes(*mistake)
+        txid = self.commit(*mistake)
+        self.commit("INSERT INTO note VALUES (2, 1, 'of the stranger')")
+        self.assert_refuses(txid, "account (id=1) cannot come back", "--trust-ids")
+
+    def test_a_parent_that_keeps_a_value_of_its_own_is_the_same(self):
+        others = f"{series(20)} INSERT INTO account(email, born) SELECT 'user' || i, i FROM series"
+        for columns, rows, later in [("email, born", [], "UPDATE account SET born = 1"),
+                                     ("born UNIQUE DEFAULT 0, email", [], "UPDATE account SET email = 'new'"),
+                                     ("email, born DEFAULT (abs(-99))", [others], "UPDATE account SET email = 'new' || id"),
+                                     ("email, born", [], "REPLACE INTO account VALUES (1, 'ann', 5)")]:
+            for key in "INTEGER PRIMARY KEY", "INT PRIMARY KEY DEFAULT 1":
+                if not rows or "INTEGER" in key:
+                    self.accounts(f"id {key}, {columns}", "owner REFERENCES account", *rows)
+                    txid = self.commit("DELETE FROM note")
+                    self.commit(later)
+                    self.undo(txid)
+
+    def test_other_integers_are_not_taken_for_ids(self):
+        self.commit("CREATE TABLE account(email TEXT PRIMARY KEY)", "CREATE TABLE shop(id INTEGER PRIMARY KEY)",
+                    "CREATE TABLE sale(id INTEGER PRIMARY KEY, shop_id, seller REFERENCES shop, price, is_open DEFAULT 0)",
+                    "INSERT INTO account VALUES ('ann')", "INSERT INTO shop VALUES (1)",
+                    "INSERT INTO sale VALUES (1, 1, 1, 1, 1), (2, 1, 1, 250, 1), (3, 1, 1, 900, 1)")
+        txid = self.commit("DELETE FROM sale", "DELETE FROM account")
+        self.commit(STRANGER)
         self.undo(txid)
 
     # ---- Cost and advice ------------------------------------------------------

@@ -1,0 +1,142 @@
+/* Ids that may have passed to another row, where parents.c cannot know: the foreign key is not declared, or one
+ * transaction has deleted a row and reused its id, which looks like an update. An id is an integer primary key, or
+ * else a hidden rowid. What a column refers to, and which row is the same, are guesses that --trust-ids turns off.
+ *
+ * undo_ids has each id that its first owner has left: that row as JSON, when it left, and when the row that has the
+ * id now took it, or 0. undo_marks says by which columns an owner is recognised. */
+#include <stdlib.h>
+
+#include "cli/undo/undo.h"
+
+#define UNLESS_TRUSTED "; if you have checked that this is not so, add --trust-ids"
+
+enum { CHILD, COLUMN, PARENT, IS_NAMED }; /* the cells of a guess */
+
+/* A column refers to the table that its foreign key or its name names. Without one, it may refer to any table of
+ * the mistake, unless it is the row's own id. In its own table, or with a DEFAULT, its name has to suggest an id.
+ * is_named is 2 for a foreign key and 1 for a name, which may only be a prefix if it is the own table's. */
+static const char select_guesses[] =
+    "WITH t(name) AS (SELECT %Q), pair AS (SELECT c.*, p.name AS parent, p.name = t.name AS is_own, coalesce("
+    "  (SELECT 2 * max(p.name = \"table\" COLLATE NOCASE) FROM pragma_foreign_key_list(t.name, 'main') WHERE \"from\" = c.name),"
+    "  '_' || c.name LIKE '%%/_' || rtrim(lower(p.name), 'eisy') || '%%' ESCAPE '/' "
+    "  AND (c.name LIKE '%%id' OR length(c.name) <= length(p.name))) AS is_named "
+    "  FROM t, pragma_table_info(t.name, 'main') c, main.sqlite_schema p WHERE p.type = 'table' AND p.rootpage > 0) "
+    "SELECT (SELECT * FROM t), name, parent, nullif(is_named, 0) FROM pair WHERE NOT (pk AND is_own) AND (is_named "
+    "  OR name NOT IN (SELECT name FROM pair WHERE is_named > (is_own AND NOT pk)) AND NOT (name LIKE 'id' AND pk) "
+    "  AND (name LIKE '%%id' OR name LIKE '%%parent%%' OR NOT is_own AND coalesce(dflt_value, 'NULL') LIKE 'NULL'))";
+
+/* Marks are UNIQUE columns, and those whose values seldom repeat. Few rows cannot show that: then only one text counts.
+ * A table WITHOUT ROWID whose key has a collation has no ids, and may be unreadable here. */
+static void watch(struct undo *u, const char *table)
+{
+    json_t *columns = undo_query(u,
+        "SELECT name, NOT pk AND name IN (SELECT x.name FROM pragma_index_list(%Q, 'main') l, "
+        "  pragma_index_info(l.name, 'main') x WHERE l.\"unique\" GROUP BY l.name HAVING count(*) = 1) IS 1 AS is_unique, "
+        "NOT pk AND (dflt_value IS NULL OR dflt_value LIKE '%%(%%' OR dflt_value LIKE 'CURRENT%%') "
+        "FROM pragma_table_info(%Q, 'main') WHERE NOT EXISTS (SELECT 1 FROM pragma_index_xinfo(%Q, 'main') "
+        "  WHERE key AND coll <> 'BINARY') ORDER BY is_unique DESC, cid", table, table, table);
+
+    undo_add_column(&u->watched, (struct undo_column){.name = table});
+    for (size_t i = 0; i < json_array_size(columns); i++) {
+        json_t *c = json_array_get(columns, i);
+
+        undo_query(u, "INSERT INTO undo_marks SELECT %Q, %Q, %s OR %s AND (SELECT count(DISTINCT x) >= 0.9 * count(x) AND "
+                      "(count(x) >= 10 OR max(typeof(x)) IS 'text' AND %Q NOT IN (SELECT tab FROM undo_marks WHERE is_mark)) "
+                      "FROM (SELECT \"%w\" COLLATE BINARY AS x FROM main.\"%w\" LIMIT 1000))",
+                   table, undo_cell(c, 0), undo_cell(c, 1), undo_cell(c, 2), table, undo_cell(c, 0), table);
+    }
+}
+
+void undo_watch_ids(struct undo *u)
+{
+    undo_exec(u, "CREATE TEMP TABLE undo_ids(tab, id INT, owner, left_at, taken_at, PRIMARY KEY (tab, id));"
+                 "CREATE TEMP TABLE undo_marks(tab, name, is_mark, PRIMARY KEY (tab, name))");
+    u->guesses = must(json_array());
+    for (const struct undo_table *t = u->tables; t != NULL && !u->args->trust_ids; t = t->next) {
+        json_t *guesses = t->n_rows[BEFORE] > 0 ? undo_query(u, select_guesses, t->name) : NULL;
+
+        for (size_t i = 0; i < json_array_size(guesses); i++) {
+            json_t *guess = json_array_get(guesses, i);
+            const struct undo_table *p = undo_find_table(u, undo_cell(guess, PARENT));
+
+            if (undo_cell(guess, IS_NAMED) != NULL || undo_writes(p) || (p != NULL && p->kind == KIND_EXCLUDED)) {
+                json_array_append(u->guesses, guess);
+                if (undo_find_column(&u->watched, undo_cell(guess, PARENT)) == NULL) {
+                    watch(u, undo_cell(guess, PARENT));
+                }
+            }
+        }
+    }
+}
+
+/* An update counts as leaving and arriving. Within one transaction or in a repair, one mark shows the first owner.
+ * So does a text in a column that has been dropped or renamed since. */
+void undo_see_id(struct undo *u, const char *table, const struct undo_change *c)
+{
+    static const char *const steps[] = {
+        "INSERT INTO undo_ids VALUES (?1, ?6, ?2, ?4, 0) ON CONFLICT DO UPDATE SET taken_at = 0 WHERE ?3 IS NULL",
+        "DELETE FROM undo_ids WHERE tab = ?1 AND id = ?6 AND (owner = ?3 OR (left_at = ?4 OR ?5) AND EXISTS (SELECT 1 "
+        "FROM json_each(owner) a CROSS JOIN json_each(?3) b WHERE coalesce((SELECT is_mark FROM undo_marks WHERE tab = ?1 "
+        "AND name = a.key), a.type = 'text') AND a.key = b.key AND a.value = b.value COLLATE NOCASE))",
+        "UPDATE undo_ids SET taken_at = ?4 WHERE tab = ?1 AND id = ?6 AND taken_at = 0"};
+    json_t *key = json_object_get(c->json, "key"), *id = json_object_iter_value(json_object_iter(key));
+    char *before = json_dumps(c->images[BEFORE], JSON_COMPACT), *after = json_dumps(c->images[AFTER], JSON_COMPACT);
+
+    if (json_object_size(key) != 1 || !(json_is_integer(id) || json_object_get(id, "integer") != NULL)) {
+        id = before == NULL || after == NULL ? json_object_get(c->json, "rowid") : NULL;
+    }
+    for (int i = before != NULL ? 0 : 1; id != NULL && i < (after != NULL ? 3 : 1); i++) {
+        undo_bind(u, steps[i], 6, id);
+        undo_call(u, steps[i], "tttii", table, before, after, c->txid, (long long)c->is_repair);
+    }
+    free(before);
+    free(after);
+}
+
+/* An expression for the id of a row. column is a pattern for undo_list. */
+static const char *id_of(struct undo *u, const struct undo_table *t, const char *column)
+{
+    const char *key = t->key.n == 1 ? undo_list(u, &t->key, column, "") : "NULL";
+
+    return undo_text(u, "iif(typeof(%s) = 'integer', %s, %s)", key, key,
+                     t->has_hidden_rowid ? undo_list(u, &t->address, column, "") : "NULL");
+}
+
+/* Old children must not go to a new parent. Nor must new children go to an old parent whose own were deleted. */
+void undo_collect_guess(struct undo *u, json_t *guess)
+{
+    struct undo_table now = {.name = undo_cell(guess, PARENT), .kind = KIND_EXCLUDED};
+    const struct undo_table *child = undo_find_table(u, undo_cell(guess, CHILD)), *parent = undo_find_table(u, now.name);
+    const struct undo_column *c = undo_find_column(&child->stored, undo_cell(guess, COLUMN));
+    unsigned long long last = u->last;
+
+    if (c == NULL || undo_call(u, "SELECT 1 FROM undo_ids WHERE tab = ? AND taken_at > 0", "t", now.name) == 0) {
+        return;
+    }
+    const char *taken = undo_text(u, "SELECT id FROM undo_ids WHERE tab = %Q AND taken_at > 0", now.name);
+    const char *goes_back = !undo_writes(parent) ? "0" : undo_text(u,
+        "taken_at <= %llu AND id IN (SELECT %s FROM temp.%s) IS 1", last, id_of(u, parent, "$s"), parent->spool[AFTER]);
+
+    if (undo_cell(guess, IS_NAMED) == NULL) { /* the mistake has freed the id, and most of the column's values are ids */
+        undo_read_columns(u, &now);
+        taken = undo_text(u,
+            "%s AND left_at <= %llu AND (SELECT avg(x IN (SELECT id FROM undo_ids WHERE tab = %Q UNION ALL SELECT %s "
+            "FROM main.\"%w\" m) IS 1) > 0.5 FROM (SELECT DISTINCT c%u + 0 AS x FROM temp.%s WHERE x > 0))",
+            taken, last, now.name, id_of(u, &now, "m.$n"), now.name, c->place, child->spool[BEFORE]);
+        undo_table_close(&now);
+    }
+    if (undo_cell(guess, IS_NAMED) != NULL && undo_writes(parent)) {
+        undo_collect(u, parent->name, undo_text(u,
+            "SELECT s.id, %s || ' cannot come back: rows of %q may belong to another row with its id" UNLESS_TRUSTED "' "
+            "FROM temp.%s s WHERE %s IN (%s AND %s AND +id IN (SELECT c%u + 0 FROM temp.%s WHERE id NOT IN "
+            "(SELECT id FROM temp.%s)) AND +id IN (SELECT m.\"%w\" + 0 FROM main.\"%w\" m WHERE iif(%s, 0, 1)))",
+            undo_row_name(u, parent, "s.$s"), child->target, parent->spool[BEFORE], id_of(u, parent, "s.$s"), taken,
+            goes_back, c->place, child->spool[BEFORE], child->spool[AFTER], c->name, child->name,
+            undo_is_among(u, child, child->spool[AFTER])));
+    }
+    undo_collect(u, child->name, undo_text(u,
+        "SELECT s.id, %s || ' cannot come back: its %q=' || quote(s.c%u) || ' may now mean another row of %q" UNLESS_TRUSTED
+        "' FROM temp.%s s WHERE s.c%u IN (%s AND NOT (%s)) AND s.c%u IS NOT (SELECT c%u FROM temp.%s WHERE id = s.id)",
+        undo_row_name(u, child, "s.$s"), c->name, c->place, undo_cell(guess, PARENT), child->spool[BEFORE], c->place, taken,
+        goes_back, c->place, c->place, child->spool[AFTER]));
+}
