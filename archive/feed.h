@@ -52,6 +52,7 @@ struct feed_turn
     int64_t interval_us, copy_every_us;
     uint64_t min_free_bytes; /* of the node's disk */
     uint64_t expired_life;   /* as in the roster */
+    enum spelling spelling;  /* of a new line */
     bool is_last;            /* it does not wait for the end of an interval */
     void (*labelled)(void *data, const struct label *label); /* a label was read or has changed */
     void *data;

@@ -216,7 +216,7 @@ static uint64_t next_life(const struct feed *f, const struct feed_turn *turn)
 /* If another cluster has taken the next number, the next step tries the one after it. */
 int feed_next_line(struct feed *f, struct feed_turn *turn)
 {
-    struct label label = {.id = line_new_id(turn->store, f->db, f->n_lines + 1),
+    struct label label = {.id = {f->n_lines + 1, turn->spelling},
                           .cluster = turn->writer.cluster,
                           .life = next_life(f, turn)};
     struct line l;

@@ -234,6 +234,10 @@ int feed_glance(struct feed *f, struct feed_turn *turn)
     struct label label;
     int rc = f->copy.txid > 0 ? line_peek(&l, &copy, &head) : label_read(&l, &label, NULL);
 
+    if (rc == FLO_NOTFOUND && f->copy.txid > 0) {
+        copy.is_foreign = true;
+        rc = line_peek(&l, &copy, &head);
+    }
     turn->check = CHECK_NOTHING;
     f->is_known = rc == FLO_OK && (f->copy.txid > 0 ? position_equal(head.last.position, f->copy)
                                                     : label_matches(&label, &f->label));

@@ -104,9 +104,9 @@ bool label_print(FILE *f, const char *db, const struct label *l, const struct ju
 
     snprintf(cluster, sizeof cluster, "%016" PRIx64, l->cluster);
     return record_print(
-        f, json_pack(LABEL_FIELDS ", s:[I, I]}",
-                     "file", line_escape(db, file), "number", (int)l->id.number, "escaped",
-                     l->id.is_escaped, "cluster", cluster, "life",
+        f, json_pack(LABEL_FIELDS ", s:[I, I], s:o*}",
+                     "file", line_escape(db, false, file), "number", (int)l->id.number, "escaped",
+                     l->id.spelling != SPELLING_PLAIN, "cluster", cluster, "life",
                      (json_int_t)l->life, "state", states[l->state], "born_us",
                      (json_int_t)l->born_us, "dropped_us", (json_int_t)l->dropped_us, "origin",
                      (json_int_t)l->origin.position.txid, (json_int_t)l->origin.position.checksum,
@@ -114,7 +114,8 @@ bool label_print(FILE *f, const char *db, const struct label *l, const struct ju
                      (json_int_t)l->origin_pages, "written", l->is_written, "inherited",
                      l->is_inherited, "txids", (json_int_t)l->first_txid, (json_int_t)l->txid,
                      "gap_us", (json_int_t)l->gap_us, "skips", skips_json(l), "jumps",
-                     jumps_json(jumps), "terms", (json_int_t)l->term, (json_int_t)l->seen_term));
+                     jumps_json(jumps), "terms", (json_int_t)l->term, (json_int_t)l->seen_term,
+                     "strict", l->id.spelling == SPELLING_STRICT ? json_true() : NULL));
 }
 
 static bool parse_jumps(json_t *list, struct jumps *jumps)
@@ -151,15 +152,17 @@ bool label_parse(const char *record, char db[DB_NAME_MAX + 1], struct label *out
     json_t *v = record_parse(record), *list, *skips;
     json_int_t life, born, dropped, gap, origin[5], txids[2], terms[2] = {0};
     const char *file, *cluster, *state;
-    int number, is_escaped, is_written, is_inherited;
+    int number, is_escaped, is_written, is_inherited, is_strict = false;
     enum line_state k = LINE_OPEN;
     bool ok = json_unpack(
-                  v, LABEL_FIELDS ", s?[I, I]}",
+                  v, LABEL_FIELDS ", s?[I, I], s?b}",
                   "file", &file, "number", &number, "escaped", &is_escaped, "cluster", &cluster,
                   "life", &life, "state", &state, "born_us", &born, "dropped_us", &dropped, "origin",
                   &origin[0], &origin[1], &origin[2], &origin[3], &origin[4],
                   "written", &is_written, "inherited", &is_inherited, "txids", &txids[0], &txids[1],
-                  "gap_us", &gap, "skips", &skips, "jumps", &list, "terms", &terms[0], &terms[1]) == 0;
+                  "gap_us", &gap, "skips", &skips, "jumps", &list, "terms", &terms[0], &terms[1],
+                  "strict", &is_strict) == 0;
+    enum spelling spelling = is_strict ? SPELLING_STRICT : ok && is_escaped ? SPELLING_ESCAPED : SPELLING_PLAIN;
 
     while (ok && strcmp(state, states[k]) != 0) {
         ok = ++k < LINE_STATES;
@@ -167,7 +170,7 @@ bool label_parse(const char *record, char db[DB_NAME_MAX + 1], struct label *out
     ok = ok && number > 0 && is_time(born) && is_time(dropped) && is_time(origin[2]) &&
          track_unescape(file, db) && (jumps == NULL || parse_jumps(list, jumps));
     if (ok) {
-        *out = (struct label){.id = {(unsigned)number, is_escaped},
+        *out = (struct label){.id = {(unsigned)number, spelling},
                               .cluster = strtoull(cluster, NULL, 16),
                               .life = (uint64_t)life,
                               .term = (uint64_t)terms[0],

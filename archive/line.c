@@ -1,6 +1,8 @@
 /* See line.h. */
 #include "archive/line.h"
 
+#include <ctype.h>
+#include <fnmatch.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,19 +15,23 @@
 
 #define FILES_MAX (32u << 20) /* of a level */
 #define FOLDER_MAX 240          /* with its number, it fits any file system */
-#define SAFE "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-"
+#define LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+#define SAFE LETTERS "0123456789_-"
+#define DEVICES "@(aux|con|nul|prn|com[0-9]|lpt[0-9])?(.*)"
 #define DROPPED "dropped"
 
 /* Servers keep folders of their own that begin with a dot, or end with ".versions". */
-const char *line_escape(const char *db, char out[LINE_NAME_BYTES])
+const char *line_escape(const char *db, bool is_strict, char out[LINE_NAME_BYTES])
 {
     char exact[DB_EXACT_MAX + 1];
+    const char *file = db_exact(db, exact) + strlen("./"), *first_letter = strpbrk(file, LETTERS);
     size_t n = 0;
 
-    for (const char *c = db_exact(db, exact) + strlen("./"); *c != '\0'; c++) {
+    for (const char *c = file; *c != '\0'; c++) {
         bool is_safe = *c == '.' ? n > 0 && c[1] != '\0' && strcmp(c, ".versions") != 0
                                  : strchr(SAFE, *c) != NULL;
 
+        is_safe &= !is_strict || (c != first_letter && !isupper((unsigned char)*c));
         n += (size_t)snprintf(out + n, LINE_NAME_BYTES - n, is_safe ? "%c" : "%%%02X",
                               (unsigned char)*c);
     }
@@ -35,9 +41,9 @@ const char *line_escape(const char *db, char out[LINE_NAME_BYTES])
 void line_init(struct line *l, struct store *s, const char *db, struct line_id id)
 {
     *l = (struct line){.store = s, .db = db, .id = id};
-    if (!id.is_escaped) {
+    if (id.spelling == SPELLING_PLAIN) {
         track_escape(db, l->name);
-    } else if (strlen(line_escape(db, l->name)) > FOLDER_MAX) {
+    } else if (strlen(line_escape(db, id.spelling == SPELLING_STRICT, l->name)) > FOLDER_MAX) {
         snprintf(l->name + FOLDER_MAX - 18, 19, "%%-%016" PRIx64, XXH3_64bits(db, strlen(db)));
     }
     if (id.number > 1) {
@@ -45,24 +51,28 @@ void line_init(struct line *l, struct store *s, const char *db, struct line_id i
     }
 }
 
-struct line_id line_new_id(const struct store *s, const char *db, unsigned number)
+enum spelling line_spelling(const struct store *s, const char *db, bool has_twin, bool has_old_members)
 {
     char plain[TRACK_FOLDER_BYTES], escaped[LINE_NAME_BYTES];
+    bool escapes = s->url.is_s3 || !has_old_members;
 
     track_escape(db, plain);
-    return (struct line_id){number, strlen(plain) > FOLDER_MAX ||
-                                        (s->url.is_s3 && strcmp(plain, line_escape(db, escaped)) != 0)};
+    line_escape(db, false, escaped);
+    if (!has_old_members && (has_twin || fnmatch(DEVICES, escaped, FNM_EXTMATCH | FNM_CASEFOLD) == 0)) {
+        return SPELLING_STRICT;
+    }
+    return strlen(plain) > FOLDER_MAX || (escapes && strcmp(plain, escaped) != 0) ? SPELLING_ESCAPED : SPELLING_PLAIN;
 }
 
 int line_id_order(struct line_id a, struct line_id b)
 {
     return a.number != b.number ? (a.number > b.number) - (a.number < b.number)
-                                : a.is_escaped - b.is_escaped;
+                                : (int)a.spelling - (int)b.spelling;
 }
 
 static struct store_key key_of(const struct line *l, const struct line_file *f)
 {
-    struct store_key key = {.line = l->name, .level = (int)f->level};
+    struct store_key key = {.line = l->name, .level = (int)f->level, .is_foreign = f->is_foreign};
 
     snprintf(key.name, sizeof key.name, "%016" PRIx64 "-%016" PRIx64 ".ltx", f->first, f->last);
     return key;
@@ -112,8 +122,8 @@ static int take_line(void *data, const char *name, uint64_t bytes)
     if (number == 0 || number > INT32_MAX || !track_unescape(folder, db)) {
         return FLO_OK;
     }
-    for (int is_escaped = 0; is_escaped <= 1; is_escaped++) {
-        line_init(&same, NULL, db, (struct line_id){(unsigned)number, is_escaped});
+    for (enum spelling spelling = SPELLING_PLAIN; spelling <= SPELLING_STRICT; spelling++) {
+        line_init(&same, NULL, db, (struct line_id){(unsigned)number, spelling});
         if (strcmp(same.name, name) == 0) {
             return lines->found(lines->data, db, same.id);
         }
@@ -132,7 +142,7 @@ int lines_list(struct store *s, int (*found)(void *data, const char *db, struct 
 struct found_files
 {
     const struct line *line;
-    enum level level;
+    const struct store_key *key;
     uint64_t after_txid;
     struct buf files;
 };
@@ -140,7 +150,7 @@ struct found_files
 static int take_file(void *data, const char *name, uint64_t bytes)
 {
     struct found_files *found = data;
-    struct line_file f = {.level = found->level, .bytes = bytes};
+    struct line_file f = {.level = (enum level)found->key->level, .bytes = bytes, .is_foreign = found->key->is_foreign};
     char *end;
 
     f.first = strtoull(name, &end, 16);
@@ -162,8 +172,8 @@ static int compare_files(const void *a, const void *b)
 
 int line_list(const struct line *l, enum level level, uint64_t after_txid, struct line_files *out)
 {
-    struct found_files found = {.line = l, .level = level, .after_txid = after_txid};
     struct store_key key = {.line = l->name, .level = (int)level};
+    struct found_files found = {.line = l, .key = &key, .after_txid = after_txid};
     int rc;
 
     if (after_txid > 0) {
@@ -172,6 +182,10 @@ int line_list(const struct line *l, enum level level, uint64_t after_txid, struc
     line_files_close(out);
     buf_init(&found.files, FILES_MAX * sizeof *out->of);
     rc = listed(l->store, l->store->methods->list(l->store, &key, take_file, &found));
+    if (rc == FLO_OK) {
+        key.is_foreign = true;
+        rc = listed(l->store, l->store->methods->list(l->store, &key, take_file, &found));
+    }
     if (rc == FLO_OK && found.files.len > 0) {
         out->n = found.files.len / sizeof *out->of;
         out->of = (struct line_file *)(void *)buf_detach(&found.files);
@@ -227,8 +241,8 @@ int line_get(const struct line *l, const struct line_file *f, struct ltx_head *h
 
 int line_put(const struct line *l, enum level level, const struct ltx_head *head, int fd)
 {
-    struct store_key key = key_of(l, &(struct line_file){level, head->first_txid,
-                                                         head->last.position.txid, 0, 0});
+    struct store_key key = key_of(l, &(struct line_file){.level = level, .first = head->first_txid,
+                                                         .last = head->last.position.txid});
 
     return l->store->methods->put(l->store, &key, fd, head->last.time_us);
 }

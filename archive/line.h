@@ -5,9 +5,10 @@
  *   app.db~2     the next one, after a drop or in a new cluster. Each counts its transactions from 1,
  *                and none ever writes into another's line
  *
- * Servers change or hide some characters. So a new line in a bucket is *escaped*: it has %XX for all
- * but letters, digits and "._-". So is any line with a long name. If that is too long, it ends with
- * "%-" and a hash.
+ * Servers change or hide some characters, and Windows' disks refuse some. So a new line is *escaped*: it
+ * has %XX for all but letters, digits and "._-". If that is a device for Windows, or another name differs
+ * from it only in case, it is *strict*: its first letter and its capitals are escaped, too. A name that
+ * gets too long ends with "%-" and a hash.
  *
  * Its files are LTX files (history/ltx.h), named by their first and last txid:
  *
@@ -32,10 +33,12 @@
 
 enum level { LEVEL_SLICE = 0, LEVEL_MERGED = 1, LEVEL_WHOLE = 9 };
 
+enum spelling { SPELLING_PLAIN, SPELLING_ESCAPED, SPELLING_STRICT };
+
 struct line_id
 {
-    unsigned number; /* from 1 on */
-    bool is_escaped; /* false if that makes no difference */
+    unsigned number;        /* from 1 on */
+    enum spelling spelling; /* the first one that gives the folder's name */
 };
 
 struct line
@@ -52,6 +55,7 @@ struct line_file
     uint64_t first, last; /* txids */
     uint64_t bytes;
     uint64_t reach; /* in a list: the highest txid of this file and of those before it */
+    bool is_foreign; /* as in its store_key */
 };
 
 /* Zeroed, it is empty. */
@@ -68,18 +72,21 @@ static inline bool line_is_fault(int rc)
 }
 
 void line_init(struct line *l, struct store *s, const char *db, struct line_id id);
-struct line_id line_new_id(const struct store *s, const char *db, unsigned number);
 int line_id_order(struct line_id a, struct line_id b);
 
+/* For a new line. has_twin: another name differs from this one only in case. has_old_members: 0.5.0 may
+ * still lead. It would miss a strict line and begin one of the same number, so its own choice is made. */
+enum spelling line_spelling(const struct store *s, const char *db, bool has_twin, bool has_old_members);
+
 /* The database's file, escaped but not shortened. Returns out. */
-const char *line_escape(const char *db, char out[LINE_NAME_BYTES]);
+const char *line_escape(const char *db, bool is_strict, char out[LINE_NAME_BYTES]);
 
 /* Gives each line of the archive to found, in no order; but not those with a hash, which only a
  * roster names. */
 int lines_list(struct store *s, int (*found)(void *data, const char *db, struct line_id id),
                void *data);
 
-/* The files of a level whose first txid is above this one. out is closed first. */
+/* The files of a level whose first txid is above this one; twice if both layouts have them. out is closed first. */
 int line_list(const struct line *l, enum level level, uint64_t after_txid, struct line_files *out);
 void line_files_close(struct line_files *files);
 

@@ -5,8 +5,9 @@
  * Its standard input is a socket, on which both say lines. UPTIME is that of core/clock.h.
  *
  *   flotillad   LIVE RECORDED LIFE TXID CHECKSUM NAME     a database's struct feed_goal
- *               /UPTIME AGING ALL   a mark: the goals have all that was committed before. AGING is the
- *                                   time by which files expire. ALL: each database has been named
+ *               /UPTIME AGING ALL OLD   a mark: the goals have all that was committed before. AGING is
+ *                                   the time by which files expire. ALL: each database has been named.
+ *                                   OLD: a member may run 0.5.0
  *               /end                send what is left, and end
  *   archiver    reached             the archive has this cluster's roster
  *               generation NUMBER   the newest one that it has of that roster
@@ -21,7 +22,10 @@
  *
  * The other voters start it under another name, and get one line, "error" (probe.h):
  *
- *   flotilla-probe DIRECTORY URL KEYS-FILE NODE CLUSTER-ID PARENT-PID */
+ *   flotilla-probe DIRECTORY URL KEYS-FILE NODE CLUSTER-ID PARENT-PID
+ *
+ * As flotilla-trial, it tries a bucket that is not the archive yet. The line is then "refused TEXT" if the
+ * bucket can never be one, "versioned" if it keeps what is deleted, or else "error". */
 #include <curl/curl.h>
 #include <jansson.h>
 #include <poll.h>
@@ -95,7 +99,8 @@ static void take_line(char *line)
         int64_t mark_at = strtoll(line + 1, &line, 10);
 
         tasks_mark(mark_at, strtoll(line, &line, 10));
-        all.is_called = strtoll(line, NULL, 10) != 0;
+        all.is_called = strtoll(line, &line, 10) != 0;
+        all.has_old_members = strtoll(line, NULL, 10) != 0;
     } else {
         take_goal(line);
     }
@@ -158,18 +163,25 @@ static void take_terms(char *text)
     die("flotilla-archiver does not understand flotillad: restart the daemon");
 }
 
-static _Noreturn void probe(const char *node)
+static _Noreturn void probe(const char *node, bool is_trial)
 {
     struct store store;
 
     open_store(&store);
-    say("error", probe_store(&store, all.writer.cluster, node) == FLO_OK ? "" : store.why);
+    store.temporary = is_trial ? all.dir : all.temporary; /* a node without a history lacks that folder */
+    if (!is_trial) {
+        say("error", probe_store(&store, all.writer.cluster, node) == FLO_OK ? "" : store.why);
+    } else if (probe_finds_lock(&store)) {
+        say("refused", store.why);
+    } else {
+        say(store.has_versions ? "versioned" : "error", "");
+    }
     _exit(0);
 }
 
 int main(int argc, char **argv)
 {
-    bool probes = strcmp(argv[0], "flotilla-probe") == 0;
+    bool is_trial = strcmp(argv[0], "flotilla-trial") == 0, probes = is_trial || strcmp(argv[0], "flotilla-probe") == 0;
     pid_t parent = (pid_t)strtol(argv[argc - 1], NULL, 10);
     char why[MOMENT_WHY_BYTES];
 
@@ -196,7 +208,7 @@ int main(int argc, char **argv)
     }
     act_as_owner(parent);
     if (probes) {
-        probe(argv[PROBE_NODE]);
+        probe(argv[PROBE_NODE], is_trial);
     }
     all.keep_us = strtoll(argv[KEEP_S], NULL, 10) * SECOND_US;
     all.interval_us = strtoll(argv[INTERVAL_MS], NULL, 10) * 1000;

@@ -4,12 +4,16 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <libgen.h>
+#include <sodium.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "archive/roster.h"
 #include "core/clock.h"
 #include "core/error.h"
+
+#define REPLACE_TRIES 3
+#define REPLACE_PAUSE_MS 1100 /* some providers take one write to a name per second */
 
 /* Only a leader makes folders, because the other nodes might be unable to write to one that this node made. */
 static int probe_unused_folder(struct store *s)
@@ -22,18 +26,17 @@ static int probe_unused_folder(struct store *s)
     return eaccess(path, W_OK | X_OK) == 0 ? FLO_OK : fail_at(s->why, path);
 }
 
+static int write_file(struct store *s, const struct store_key *key, bool replaces)
+{
+    return line_write_text(&(struct line){.store = s, .name = ROSTER_FOLDER}, key->name, "\n", replaces);
+}
+
 static int write_and_remove(struct store *s, const struct store_key *key)
 {
-    int fd = open_temporary(s->temporary), rc;
-    char byte = '\n';
+    int rc = write_file(s, key, true);
 
-    if (fd < 0) {
-        return fail_at(s->why, s->temporary);
-    }
-    rc = write(fd, &byte, 1) == 1 ? s->methods->put(s, key, fd, wall_us()) : fail_at(s->why, s->temporary);
-    close(fd);
     if (rc == FLO_OK) {
-        rc = s->methods->peek(s, key, &byte, &(size_t){1});
+        rc = s->methods->peek(s, key, &(char){0}, &(size_t){1});
     }
     return rc == FLO_OK ? s->methods->remove(s, key) : rc;
 }
@@ -57,4 +60,23 @@ int probe_store(struct store *s, uint64_t cluster, const char *node)
     }
     snprintf(key.name, sizeof key.name, "probe-%016" PRIx64 "-%s", cluster, node);
     return write_and_remove(s, &key);
+}
+
+bool probe_finds_lock(struct store *s)
+{
+    struct store_key key = {.line = ROSTER_FOLDER, .level = LEVEL_NONE};
+
+    /* A locked bucket still has the files of earlier trials. */
+    snprintf(key.name, sizeof key.name, "trial-%08" PRIx32, randombytes_random());
+    if (write_file(s, &key, false) != FLO_OK) {
+        return false;
+    }
+    for (unsigned n = 1; write_file(s, &key, true) != FLO_OK; n++) {
+        if (n == REPLACE_TRIES) {
+            return true;
+        }
+        sleep_ms(REPLACE_PAUSE_MS);
+    }
+    (void)s->methods->remove(s, &key); /* the regular probes report it if that is forbidden */
+    return false;
 }

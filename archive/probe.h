@@ -8,4 +8,7 @@
  * written there yet. After an error, s->why says more. */
 int probe_store(struct store *s, uint64_t cluster, const char *node);
 
+/* Does the store take a new file, and then refuse to replace it? s->why says how. */
+bool probe_finds_lock(struct store *s);
+
 #endif

@@ -303,7 +303,7 @@ static int name_hole(const struct inventory *inv, uint64_t after_txid, uint64_t 
                          "another node may have them, so try without --from",
                          inv->line.name, after_txid, end);
     }
-    line_describe(&inv->line, &(struct line_file){LEVEL_SLICE, after_txid + 1, end, 0, 0}, path);
+    line_describe(&inv->line, &(struct line_file){.level = LEVEL_SLICE, .first = after_txid + 1, .last = end}, path);
     return fail_with(why_of(inv), FLO_CORRUPT,
                      "transactions %" PRIu64 " to %" PRIu64 " are missing: there is no %s",
                      after_txid + 1, end, path);

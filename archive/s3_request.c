@@ -293,7 +293,7 @@ static enum s3_failure failure_of(CURLcode code)
 static int transfer(struct store *s, struct s3_request *r, const char *url,
                     struct curl_slist *headers, enum s3_failure *failure)
 {
-    char error[CURL_ERROR_SIZE] = "", where[STORE_PATH_BYTES];
+    char error[CURL_ERROR_SIZE] = "", where[STORE_PATH_BYTES], version[S3_HEADER_BYTES];
     struct transfer t = {.curl = s->curl, .request = r};
     CURLcode code;
 
@@ -307,6 +307,8 @@ static int transfer(struct store *s, struct s3_request *r, const char *url,
     copy_header(t.curl, "Content-Type", r->content_type);
     copy_header(t.curl, "Content-Range", r->content_range);
     copy_header(t.curl, "Date", r->date);
+    copy_header(t.curl, "x-amz-version-id", version);
+    s->has_versions |= version[0] != '\0' && strcmp(version, "null") != 0;
     curl_easy_reset(t.curl); /* keeps the connection */
     s3_describe(s, r->object[0] != '\0' ? r->object : s->url.path, where);
     if (t.file_errno != 0) {
@@ -381,7 +383,7 @@ int s3_perform(struct store *s, struct s3_request *r)
 
     buf_init(&r->body, BODY_MAX);
     if (malformed != NULL) {
-        return fail_with(s->why, FLO_IO, "%s must be https://HOST or http://HOST:PORT", malformed);
+        return fail_with(s->why, FLO_IO, "%s must be https://HOST or http://HOST:PORT/PATH", malformed);
     }
     if (r->text != NULL) {
         r->n = strlen(r->text);

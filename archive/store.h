@@ -4,6 +4,8 @@
  *   directory   ROOT/LINE/ltx/LEVEL/NAME          the file's time is its time of modification
  *   bucket      ROOT/LINE/LEVEL/NAME              LEVEL has four digits; the time is metadata
  *
+ * A copy of an archive keeps the layout of the place that it came from, so each store reads both.
+ *
  * A file appears whole or not at all. Calls block, each for a limited time; a store is for one
  * thread, and any number of stores may be used at once. After an error `why` says more, and never
  * has a key in it.
@@ -30,6 +32,7 @@ struct store_key
     const char *line; /* NULL: for a listing of the lines */
     int level;
     char name[STORE_NAME_BYTES];
+    bool is_foreign; /* in the layout of the other kind of store */
 };
 
 struct archive_keys
@@ -88,6 +91,7 @@ struct store
     const struct archive_keys *keys; /* borrowed */
     const char *temporary;           /* a folder; borrowed */
     bool is_writer; /* it removes abandoned partial files, and retries only briefly */
+    bool has_versions; /* an answer of the bucket has named a version of a file */
     void *curl;
     int64_t clock_offset_s; /* how far the server's clock is ahead, once it has refused ours */
     char why[MOMENT_WHY_BYTES];

@@ -34,7 +34,8 @@ static const char *folder_of(const struct store *s, const struct store_key *key,
     } else if (key->level == LEVEL_NONE) {
         snprintf(out, STORE_PATH_BYTES, "%s/%s", s->url.path, key->line);
     } else {
-        snprintf(out, STORE_PATH_BYTES, "%s/%s/ltx/%d", s->url.path, key->line, key->level);
+        snprintf(out, STORE_PATH_BYTES, key->is_foreign ? "%s/%s/%04x" : "%s/%s/ltx/%u", s->url.path,
+                 key->line, (unsigned)key->level);
     }
     return out;
 }

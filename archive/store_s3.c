@@ -26,7 +26,8 @@ static size_t prefix_of(const struct store *s, const struct store_key *key,
         n += snprintf(out + n, STORE_PATH_BYTES - (size_t)n, "%s/", key->line);
     }
     if (key->line != NULL && key->level != LEVEL_NONE) {
-        n += snprintf(out + n, STORE_PATH_BYTES - (size_t)n, "%04x/", (unsigned)key->level);
+        n += snprintf(out + n, STORE_PATH_BYTES - (size_t)n, key->is_foreign ? "ltx/%u/" : "%04x/",
+                      (unsigned)key->level);
     }
     return (size_t)n;
 }

@@ -2,6 +2,7 @@
 #include "archive/tasks.h"
 
 #include <inttypes.h>
+#include <search.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -76,9 +77,17 @@ static int64_t horizon_us(int64_t now_at)
 
 /* ---- Tasks and their lines ----------------------------------------------------------------- */
 
+static int compare_without_case(const void *a, const void *b)
+{
+    char x[DB_EXACT_MAX + 1], y[DB_EXACT_MAX + 1];
+
+    return strcasecmp(db_exact(((const struct task *)a)->name, x), db_exact(((const struct task *)b)->name, y));
+}
+
 struct task *task_of(const char *db)
 {
-    struct task *t = name_list_find(&all.tasks, db);
+    static void *without_case; /* a tree of tasks */
+    struct task *t = name_list_find(&all.tasks, db), *twin;
 
     if (t == NULL) {
         t = must(calloc(1, sizeof *t + strlen(db) + 1));
@@ -88,6 +97,8 @@ struct task *task_of(const char *db)
         t->complete_at = all.is_called ? all.mark_at : 0;
         t->is_pending = true;
         must(name_list_add(&all.tasks, t) ? t : NULL);
+        twin = *(struct task **)must(tsearch(t, &without_case, compare_without_case));
+        twin->has_twin = t->has_twin = twin != t;
     }
     return t;
 }
@@ -182,6 +193,7 @@ static struct feed_turn begin_turn(struct task *t, struct store *s)
                              .copy_every_us = earlier(all.keep_us, DAY_US),
                              .min_free_bytes = all.min_free_bytes,
                              .expired_life = all.roster.expired_life,
+                             .spelling = line_spelling(s, t->name, t->has_twin, all.has_old_members),
                              .is_last = all.is_ending,
                              .labelled = labelled,
                              .data = t};

@@ -32,6 +32,7 @@ struct task
     struct label *lines; /* owned; of all clusters, by number */
     unsigned n_lines;
     bool is_met; /* the feed knows them */
+    bool has_twin; /* another task's name differs only in case */
 
     struct feed_goal goal;
     bool is_told;        /* the daemon has named it */
@@ -71,6 +72,7 @@ extern struct tasks
     int64_t mark_at, aging_us; /* the daemon's last mark */
     int64_t suspect_at;        /* files were lost: lines that were listed before are listed again */
     bool is_called;            /* the daemon has named all databases */
+    bool has_old_members;      /* of the cluster: they may run 0.5.0 */
     bool is_ending;
     bool is_heir; /* the lines of ffbe68a seem to be all this cluster's */
 

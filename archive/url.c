@@ -55,11 +55,13 @@ static const char *take_endpoint(struct archive_url *u, char *value)
     size_t scheme = strncmp(value, "http://", 7) == 0    ? 7
                     : strncmp(value, "https://", 8) == 0 ? 8
                                                          : 0;
+    const char *path = value + scheme + strspn(value + scheme, NAME_LETTERS ":[]");
 
     trim_slashes(value + scheme);
-    if (!has_only(value + scheme, NAME_LETTERS ":[]")) {
-        return strchr(value, '@') != NULL ? no_keys : "an endpoint must be HOST, or "
-                                                      "http://HOST:PORT";
+    /* The path has only characters that a signature takes as they are. */
+    if (path == value + scheme ||
+        (path[0] != '\0' && (path[0] != '/' || !has_only(path, NAME_LETTERS "~/") || strstr(path, "//") != NULL))) {
+        return strchr(value, '@') != NULL ? no_keys : "an endpoint must be HOST, or http://HOST:PORT/PATH";
     }
     snprintf(u->endpoint, sizeof u->endpoint, "%s%s", scheme == 0 ? "https://" : "", value);
     return NULL;

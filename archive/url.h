@@ -3,8 +3,8 @@
  *   file:///mnt/backup
  *   s3://bucket/path?endpoint=http://host:9000&region=eu-west-1&force-path-style=false
  *
- * Without an endpoint it is Amazon's. An endpoint without a scheme is HTTPS. With an endpoint the
- * bucket is in the path of a request, unless force-path-style is false. %XX stands for a byte.
+ * Without an endpoint it is Amazon's. An endpoint may have a path, and without a scheme it is HTTPS.
+ * With one the bucket is in the path of a request, unless force-path-style is false. %XX stands for a byte.
  *
  * A URL is shown in logs and in status, so one that seems to have keys in it is refused. */
 #ifndef FLOTILLA_ARCHIVE_URL_H

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "cli/files.h"
+#include "cli/own_node.h"
 #include "core/clock.h"
 
 #define CLUSTERS_ROOM ((size_t)2 * CLUSTERS_MAX) /* some may have lost their rosters */
@@ -300,6 +301,46 @@ static int lacks(const struct archive_reader *r, const char *what, const char *w
     return CLI_REFUSED;
 }
 
+static const char *setting_of(const struct fetch *f, const char *name)
+{
+    json_t *settings = json_at(f->json, "settings");
+    size_t i = 0;
+
+    while (strcmp(json_text(json_array_get(settings, i), "name", name), name) != 0) {
+        i++;
+    }
+    return json_text(json_array_get(settings, i), "value", "");
+}
+
+/* From the archive_keys of this machine's node, if its archive is in the same bucket. A user who cannot read
+ * that file may have other keys. */
+static int read_default_keys(struct archive_reader *r, const struct args *a)
+{
+    char why[MOMENT_WHY_BYTES] = "";
+    struct targets t;
+    unsigned n, own;
+    int rc = FLO_INVALID;
+
+    cli_quiet = true;
+    n = targets_find(&t, a) == CLI_OK ? t.n : 0;
+    own = t.home != NULL ? own_node_id(t.home) : 0;
+    for (unsigned i = 0; i < n && rc != FLO_OK; i++) {
+        struct archive_url u;
+        struct fetch f;
+
+        fetch_init(&f, t.http[i], "/_raft/config");
+        fetch_all(&f, own == 0 || t.id[i] == own ? 1 : 0);
+        if (archive_url_parse(setting_of(&f, "archive"), &u) == NULL && strcmp(u.bucket, r->store.url.bucket) == 0 &&
+            strcmp(u.endpoint, r->store.url.endpoint) == 0) {
+            rc = archive_keys_read(&r->keys, setting_of(&f, "archive_keys"), r->store.why);
+        }
+        fetch_close(&f);
+    }
+    cli_quiet = false;
+    targets_close(&t);
+    return rc == FLO_OK ? rc : archive_keys_read(&r->keys, "", r->store.why[0] != '\0' ? why : r->store.why);
+}
+
 int archive_reader_open(struct archive_reader *r, const char *url, const struct args *a)
 {
     struct archive_url parsed = {0};
@@ -312,8 +353,8 @@ int archive_reader_open(struct archive_reader *r, const char *url, const struct 
     json_object_seed(0); /* before there are threads */
     store_init(&r->store, &parsed, &r->keys, file_temporary_folder());
     if (wrong != NULL ||
-        (parsed.is_s3 && archive_keys_read(&r->keys, a->archive_keys != NULL ? a->archive_keys : "",
-                                           r->store.why) != FLO_OK)) {
+        (parsed.is_s3 && (a->archive_keys != NULL ? archive_keys_read(&r->keys, a->archive_keys, r->store.why)
+                                                  : read_default_keys(r, a)) != FLO_OK)) {
         complain("%s", wrong != NULL ? wrong : r->store.why);
         return CLI_USAGE;
     }

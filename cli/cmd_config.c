@@ -13,6 +13,7 @@
 #define TIMEOUT_S 30
 #define SPREAD_MS 5000
 #define POLL_MS 50
+#define TRIAL_MS 40000 /* longer than a node waits for a bucket */
 #define NO_WRITES ". While the cluster takes no writes, use each node's flotillad.conf instead"
 
 static const char usage[] =
@@ -201,6 +202,28 @@ static int show(const struct nodes *all, const char *only, bool as_json)
 
 /* ---- Changing ------------------------------------------------------------------------------ */
 
+/* A node gives the result of its trial once, so only those that are still trying are asked again. */
+static void await_trials(struct nodes *all, const char *path)
+{
+    uint64_t until = now_ms() + TRIAL_MS;
+    bool has_versions = false;
+
+    for (unsigned i = 0; i < all->t.n; i++) {
+        while (json_flag(all->f[i].json, "trying") && now_ms() < until) {
+            sleep_ms(POLL_MS);
+            fetch_close(&all->f[i]);
+            fetch_init(&all->f[i], all->t.http[i], path);
+            all->f[i].post = true;
+            fetch_all(&all->f[i], 1);
+        }
+        has_versions |= json_flag(all->f[i].json, "versioned");
+    }
+    if (has_versions) {
+        complain("the bucket has versioning, so it keeps what the archive deletes or replaces. Unless it has one, "
+                 "give it a lifecycle rule with NoncurrentVersionExpiration and ExpiredObjectDeleteMarker");
+    }
+}
+
 /* Waits for a node that has a leader, since only its answer tells what the change would delete. */
 static int check_everywhere(struct nodes *all, const struct args *a, const char *path, unsigned timeout_s)
 {
@@ -209,6 +232,7 @@ static int check_everywhere(struct nodes *all, const struct args *a, const char 
         bool is_checked = false;
 
         ask_again(all, path, true);
+        await_trials(all, path);
         for (const struct fetch *f = all->f; f < all->f + all->t.n; f++) {
             if (f->code != 0 && f->code != 200 && f->code != 409) {
                 complain("nothing was changed: %s: %s", f->base, why_not(f));

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/error.h"
 #include "core/plain_text.h"
 
 #define ANSWER_MS 30000
@@ -26,7 +27,7 @@ static void conclude(struct archive_probe *p, const char *error)
 {
     uint64_t pause_ms = (uint64_t)p->node->settings.archive_interval_ms * INTERVALS;
 
-    if (error[0] != '\0' && p->error[0] == '\0') {
+    if (error[0] != '\0' && p->error[0] == '\0' && p->url[0] == '\0') {
         log_warn("archive_unwritable", "reason=%s hint=%s", log_quote(error),
                  log_quote("backups would stop if this node were elected"));
     }
@@ -50,8 +51,9 @@ static void on_answered(void *data, int status)
         memcpy(answer, p->child->in.data, p->child->in.len);
     }
     answer[strcspn(answer, "\n")] = '\0';
-    conclude(p, strncmp(answer, word, strlen(word)) == 0 ? answer + strlen(word)
-                                                         : "flotilla-archiver has ended without an answer");
+    conclude(p, p->url[0] != '\0'                          ? answer
+                : strncmp(answer, word, strlen(word)) == 0 ? answer + strlen(word)
+                                                           : "flotilla-archiver has ended without an answer");
 }
 
 static void start(struct archive_probe *p, char *program)
@@ -59,7 +61,9 @@ static void start(struct archive_probe *p, char *program)
     static const struct subprocess_kind kind = {.input_max = STATUS_ERROR_BYTES - 1, .on_broken = on_answered};
     const struct settings *s = &p->node->settings;
     char cluster[24], node[24], why[STATUS_ERROR_BYTES];
-    const char *args[] = {"flotilla-probe", s->dir, s->archive, s->archive_keys, node, cluster, NULL};
+    bool is_trial = p->url[0] != '\0';
+    const char *args[] = {is_trial ? "flotilla-trial" : "flotilla-probe", s->dir, is_trial ? p->url : s->archive,
+                          s->archive_keys, node, cluster, NULL};
     int rv;
 
     snprintf(node, sizeof node, "%" PRIu32, s->id);
@@ -90,6 +94,31 @@ void archive_probe_tick(struct archive_probe *p, struct node *n, char *program, 
         archive_probe_close(p);
         start(p, program);
     }
+}
+
+int archive_probe_try(struct archive_probe *p, struct node *n, char *program, const char *url, bool *has_versions,
+                      char why[SETTINGS_WHY_BYTES])
+{
+    static const char word[] = "refused ";
+    bool is_refused;
+
+    if (!p->is_running && (strcmp(p->url, url) != 0 || uv_now(n->loop) >= p->due_at)) {
+        archive_probe_reset(p);
+        snprintf(p->url, sizeof p->url, "%s", url);
+    }
+    archive_probe_tick(p, n, program, 0);
+    if (!p->has_result || strcmp(p->url, url) != 0) {
+        return FLO_BUSY;
+    }
+    *has_versions = strcmp(p->error, "versioned ") == 0;
+    is_refused = strncmp(p->error, word, strlen(word)) == 0;
+    if (is_refused) {
+        snprintf(why, SETTINGS_WHY_BYTES,
+                 "the bucket refuses to replace a file, which an archive needs: lift its lock or retention policy, or "
+                 "use a bucket with versioning and S3's Object Lock (%.300s)", p->error + strlen(word));
+    }
+    archive_probe_reset(p);
+    return is_refused ? FLO_INVALID : FLO_OK;
 }
 
 void archive_probe_reset(struct archive_probe *p)

@@ -269,8 +269,8 @@ void archiver_tell(struct archiver *a, struct round *round)
     if (round->changed.len > 0 && a->behind_us == 0) {
         a->behind_us = round->queued_us != 0 ? round->queued_us : round->began_us;
     }
-    snprintf(mark, sizeof mark, "/%" PRId64 " %" PRId64 " %d\n", round->began_us,
-             round->memo.archive.now_us, !h->needs_roll_call && !h->is_calling);
+    snprintf(mark, sizeof mark, "/%" PRId64 " %" PRId64 " %d %d\n", round->began_us,
+             round->memo.archive.now_us, !h->needs_roll_call && !h->is_calling, !voters_read_joint(node_of(a)));
     send_lines(a, &round->changed, mark);
 }
 
@@ -474,6 +474,7 @@ void archiver_close(struct archiver *a)
     struct buf lines;
 
     archive_probe_close(&a->probe);
+    archive_probe_close(&a->trial);
     if (a->child == NULL) {
         return;
     }

@@ -20,7 +20,7 @@ struct archiver
     struct history *history;
     char program[PATH_MAX];
     uint64_t settings_hash;
-    struct archive_probe probe;
+    struct archive_probe probe, trial;
     struct subprocess *child; /* NULL: none runs */
     uv_timer_t timer;   /* for its last words, when the node stops */
     uint64_t term;      /* in which it was started */

@@ -3,13 +3,15 @@
  *   GET /_raft/config                      this node's
  *   POST /_raft/config?name=N&value=V      to the leader: set the cluster's; or with &unset, remove it. 200 once it
  *                                          is in the log; 202: repeat the request. With &check, any node says
- *                                          whether it could run with the change, and what that deletes */
+ *                                          whether it could run with the change, and what that deletes. It tries a
+ *                                          bucket for the archive first: repeat the request while the answer has "trying" */
 #include <jansson.h>
 #include <string.h>
 
 #include "core/error.h"
 #include "core/plain_text.h"
 #include "daemon/config/config.h"
+#include "daemon/history/history.h"
 #include "daemon/http/http_routes.h"
 
 static const struct http_refusal refusals[] = {
@@ -69,6 +71,7 @@ static enum MHD_Result change(const struct http_request *req)
     const char *value = MHD_lookup_connection_value(req->c, MHD_GET_ARGUMENT_KIND, "value");
     struct node *n = req->node;
     char why[SETTINGS_WHY_BYTES] = "";
+    bool is_trying = false, has_versions = false;
     int rc;
 
     if (key == NULL || (value == NULL) != http_is_on(req->c, "unset")) {
@@ -76,15 +79,22 @@ static enum MHD_Result change(const struct http_request *req)
     }
     if (http_is_on(req->c, "check")) {
         rc = n->view.ready ? config_check(n, key, value, why) : FLO_NOTLEADER;
+        if (rc == FLO_OK && strcmp(key, "archive") == 0 && value != NULL && strncmp(value, "s3://", 5) == 0) {
+            struct archiver *a = &n->history->archiver;
+
+            rc = archive_probe_try(&a->trial, n, a->program, value, &has_versions, why);
+            is_trying = rc == FLO_BUSY;
+        }
     } else {
         rc = config_order(n, key, value, why);
     }
     if (rc != FLO_OK && rc != FLO_BUSY) {
         return http_reply_refusal(req->c, refusals, rc, why, NULL);
     }
-    return http_reply_json(req->c, rc == FLO_OK ? MHD_HTTP_OK : MHD_HTTP_ACCEPTED,
-                           json_pack("{s:I, s:s*}", "index", (json_int_t)n->raft.last_applied, "deletes",
-                                     rc == FLO_OK && why[0] != '\0' ? why : NULL), NULL);
+    return http_reply_json(req->c, rc == FLO_OK || is_trying ? MHD_HTTP_OK : MHD_HTTP_ACCEPTED,
+                           json_pack("{s:I, s:b, s:b, s:s*}", "index", (json_int_t)n->raft.last_applied, "trying", is_trying,
+                                     "versioned", has_versions, "deletes", rc == FLO_OK && why[0] != '\0' ? why : NULL),
+                           NULL);
 }
 
 enum MHD_Result http_config(struct http_request *req, const char *path, const char *name, const char *method)

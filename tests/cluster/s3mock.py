@@ -108,7 +108,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def decide(self):
         s3 = self.server
         path, _, arguments = self.path.partition("?")
-        bucket, _, key = unquote(path[1:]).partition("/")
+        if not path.startswith(f"{s3.root}/"):
+            return Answer(404)
+        bucket, _, key = unquote(path[len(s3.root) + 1:]).partition("/")
         query = dict(parse_qsl(arguments, keep_blank_values=True))
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         fields = dict(re.findall(r"(\w+)=([^, ]+)", self.headers.get("Authorization", "")))
@@ -139,9 +141,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
 class Server(http.server.ThreadingHTTPServer):
     request_queue_size = 128
 
-    def __init__(self):
+    def __init__(self, root=""):
         super().__init__(("127.0.0.1", 0), Handler)
-        self.endpoint = f"http://127.0.0.1:{self.server_port}"
+        self.root = root  # the endpoint's path
+        self.endpoint = f"http://127.0.0.1:{self.server_port}{root}"
         self.env = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "no_proxy": "127.0.0.1"}
         self.secrets = {KEY: SECRET}
         self.hook = None  # takes a Request, on any thread; returns an Answer or None

@@ -56,7 +56,7 @@ static void check_url(const char *text)
     if (archive_url_parse(text, &u) == NULL) {
         REQUIRE(u.is_s3 ? u.bucket[0] != '\0' : u.path[0] == '/');
         REQUIRE(strpbrk(u.path, "\r\n") == NULL && strpbrk(u.bucket, "@/?# ") == NULL);
-        REQUIRE(u.endpoint[0] == '\0' || strpbrk(strstr(u.endpoint, "://") + 3, "@/?# ") == NULL);
+        REQUIRE(u.endpoint[0] == '\0' || strpbrk(strstr(u.endpoint, "://") + 3, "@?#% ") == NULL);
     }
 }
 
@@ -113,7 +113,8 @@ static void check_folder(const char *text)
         REQUIRE(strlen(folder) <= NAME_MAX && track_database(folder, db) && strcmp(db, text) == 0);
         track_escape(text, folder);
         REQUIRE(strpbrk(folder, "/~") == NULL);
-        REQUIRE(track_unescape(line_escape(text, escaped), db) && strcmp(db, text) == 0);
+        REQUIRE(track_unescape(line_escape(text, false, escaped), db) && strcmp(db, text) == 0);
+        REQUIRE(track_unescape(line_escape(text, true, escaped), db) && strcmp(db, text) == 0);
     }
 }
 

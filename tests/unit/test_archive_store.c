@@ -17,6 +17,7 @@
 
 #include <cmocka.h>
 
+#include "archive/line.h"
 #include "archive/s3_verdict.h"
 #include "core/error.h"
 #include "history/io.h"
@@ -26,7 +27,8 @@
 
 /* ---- Fixture ------------------------------------------------------------------------------- */
 
-static const struct store_key file = {"line", LEVEL_NONE, "file"}, folder = {"line", LEVEL_NONE, ""};
+static const struct store_key file = {.line = "line", .level = LEVEL_NONE, .name = "file"};
+static const struct store_key folder = {.line = "line", .level = LEVEL_NONE};
 static char dir[64];
 static struct store store;
 static struct faults
@@ -326,6 +328,7 @@ static void the_environment_supplies_only_what_the_url_lacks(void **state)
         {"AWS_REGION", "two", "s3://b", "", "two"},
         {"AWS_REGION", "two\r\n", "s3://b", "", "two"},
         {"AWS_ENDPOINT_URL", "http://all:1/", "s3://b", "http://all:1", "two"},
+        {"AWS_ENDPOINT_URL", "host/v1/s3/", "s3://b", "https://host/v1/s3", "two"},
         {"AWS_ENDPOINT_URL_S3", "http://s3", "s3://b", "http://s3", "two"},
         {"AWS_ENDPOINT_URL_S3", "?", "s3://b?endpoint=own&region=own", "https://own", "own"},
         {"AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "true", "s3://b", "", "two"},
@@ -343,6 +346,29 @@ static void the_environment_supplies_only_what_the_url_lacks(void **state)
     }
     unsetenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS");
     assert_string_equal(archive_url_complete(&u), "AWS_ENDPOINT_URL_S3");
+}
+
+static void an_endpoint_is_a_host_and_a_plain_path(void **state)
+{
+    static const char *const wrong[] = {"ftp://host", "http:///path", "http://", "/", "host/a%20b",
+                                        "host/a%3Fb", "host/id@a",    "ho st/a"};
+    struct archive_url u;
+    char text[64];
+
+    (void)state;
+    for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
+        snprintf(text, sizeof text, "s3://b?endpoint=%s", wrong[i]);
+        assert_non_null(archive_url_parse(text, &u));
+    }
+}
+
+static void while_the_last_release_may_lead_lines_are_named_as_it_would(void **state)
+{
+    (void)state;
+    assert_int_equal(line_spelling(&store, "aux", true, true), SPELLING_PLAIN);
+    assert_int_equal(line_spelling(&store, "./a:b", false, true), SPELLING_PLAIN);
+    store.url.is_s3 = true;
+    assert_int_equal(line_spelling(&store, "./aux.a:b", true, true), SPELLING_ESCAPED);
 }
 
 static void test_keys_may_end_in_white_space(void **state)
@@ -379,6 +405,8 @@ int main(void)
         TEST(answers_of_s3_mean_what_its_providers_document),
         TEST(a_file_of_keys_gives_the_right_profile),
         TEST(the_environment_supplies_only_what_the_url_lacks),
+        TEST(an_endpoint_is_a_host_and_a_plain_path),
+        TEST(while_the_last_release_may_lead_lines_are_named_as_it_would),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
