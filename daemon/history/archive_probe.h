@@ -3,7 +3,6 @@
 #ifndef FLOTILLA_ARCHIVE_PROBE_H
 #define FLOTILLA_ARCHIVE_PROBE_H
 
-#include "archive/url.h"
 #include "daemon/base/node.h"
 #include "daemon/base/subprocess.h"
 
@@ -15,7 +14,7 @@ struct archive_probe
     uint64_t cluster;
     uint64_t due_at; /* uv_now(): of the next probe, or of this one's answer */
     char error[STATUS_ERROR_BYTES]; /* of the last probe; "": none. Of a trial: its whole answer */
-    char url[ARCHIVE_URL_BYTES];    /* the bucket on trial; "": this is no trial */
+    char url[sizeof((struct settings *)0)->archive]; /* the bucket on trial; "": this is no trial */
 };
 
 /* cluster: its id in the archive; 0: no leader has written there yet. */

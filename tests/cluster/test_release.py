@@ -11,6 +11,7 @@ import unittest
 import harness
 import suite
 from consumer import events
+from harness import wait_for
 from leases import INSERT, Runners
 from releases import LAST, programs_of, released
 from rollout import HttpWriter, Rollout, RunWriter
@@ -313,6 +314,35 @@ class TestPastOfTheRelease(ArchiveTest, ReleasedTest):
             self.cluster.wait_converged(name)
             self.assertTrue(backup(self.cluster[1], name)[1] == moments[txid], f"{txid} {source}")
         self.assertFalse(self.place.files(f"{self.database}.db~2", 9), "the archive has started over")
+
+
+class TestFoldersOfTheRelease(ArchiveTest, ReleasedTest):
+
+    def test_old_and_new_leaders_continue_each_others_folders(self):
+        """This release would name them otherwise."""
+        names, n_rows = ["aux", "a:b"], itertools.count(1)
+        def write_under(leader):
+            self.cluster.make_lead(leader)
+            n = next(n_rows)
+            for name in names:
+                with self.client(leader, name, timeout=30.0) as c:
+                    c.sql("CREATE TABLE IF NOT EXISTS t(x)")
+                    c.sql("INSERT INTO t VALUES (?)", n)
+                file = self.cluster.base / "restored.db"
+                def is_restored():
+                    file.unlink(missing_ok=True)
+                    self.cluster.cli("restore", f"./{name}.db", "--from", self.place.url, "--to", str(file))
+                    return subprocess.run(["sqlite3", file, "SELECT max(x) FROM t"], text=True,
+                                          capture_output=True).stdout == f"{n}\n"
+                wait_for(f"row {n} of {name}", is_restored, 60)
+        first, second, third = self.cluster
+        self.change(first, harness.DAEMON)
+        write_under(first)
+        write_under(second)
+        for node in second, third:
+            self.change(node, harness.DAEMON)
+        write_under(first)
+        self.assertEqual({path.name for path in self.place.root.glob("*.db*")}, {"aux.db", "a:b.db"})
 
 
 class TestSnapshotsOfTheRelease(ReleasedTest):

@@ -1,7 +1,9 @@
 #!/usr/bin/python3
 """The archive in a bucket that fails and refuses as S3's providers document it (s3mock.py)."""
 import dataclasses
+import json
 import pathlib
+import re
 import subprocess
 import threading
 import unittest
@@ -11,6 +13,7 @@ import s3mock
 import suite
 from harness import SLOWNESS, wait_for
 from s3mock import Answer, error
+from test_config import child_of
 
 WEB_PAGE = Answer(200, b"<!doctype html><p>Down for maintenance", {"Content-Type": "text/html"})
 
@@ -25,19 +28,25 @@ def profile(name, key=s3mock.KEY):
 class Site:
     """A bucket, and a node that archives to it once start() is called."""
 
-    def __init__(self, add_cleanup):
+    def __init__(self, add_cleanup, root=""):
         self.add_cleanup = add_cleanup
-        self.s3 = s3mock.Server()
+        self.s3 = s3mock.Server(root)
         add_cleanup(self.s3.close)
         self.url = self.s3.url("a b+c")
         self.home = pathlib.Path(harness.make_directory())
         self.keys = self.home / "keys"
         self.keys.write_text(profile("default") + "aws_session_token = a+/=\n")
 
-    def start(self):
-        self.cluster = harness.Cluster(1, {**self.s3.env, "FLOTILLA_ARCHIVE": self.url,
-                                           "FLOTILLA_ARCHIVE_KEYS": str(self.keys)})
+    def start(self, archives=True, **settings):
+        if archives:
+            settings["FLOTILLA_ARCHIVE"] = self.url
+        self.cluster = harness.Cluster(1, {**self.s3.env, "FLOTILLA_ARCHIVE_KEYS": str(self.keys), **settings})
         self.add_cleanup(self.cluster.stop)
+
+    def cli(self, *words, code=0):
+        done = self.cluster.cli(*words)
+        assert done.returncode == code, f"exit code {done.returncode}: {done.stdout}{done.stderr}"
+        return done.stdout + done.stderr
 
     def insert(self, value="1", database="app"):
         """Returns when the node says that the row is archived."""
@@ -217,6 +226,29 @@ class TestWriting(unittest.TestCase):
         self.s3.hook = None
         self.assertEqual(self.site.restored_rows(), 2)
 
+    def test_an_endpoint_may_have_a_path(self):
+        site = Site(self.addCleanup, "/storage/v1/s3")
+        site.start()
+        site.insert()
+        self.assertEqual(site.restored_rows(), 1)
+
+    def test_commands_on_a_node_use_its_keys_for_its_bucket(self):
+        self.site.start()
+        self.site.insert()
+        self.site.cluster.env["AWS_ACCESS_KEY_ID"] = "OF-ANOTHER-ACCOUNT"
+        self.site.cli("history", "--verify")
+        self.site.cli("history", "--from", self.site.url)
+        self.site.cli("restore", "app", "--from", self.site.url, "--to", "app.db")
+        self.assertEqual(self.site.restored_rows(), 1)
+        with s3mock.Server() as other:
+            self.assertIn("InvalidAccessKeyId", self.site.cli("history", "--from", other.url(), code=1))
+
+        self.site.keys.unlink()
+        self.site.cluster.env["AWS_ACCESS_KEY_ID"] = s3mock.KEY
+        self.site.cli("history", "--verify")
+        self.site.cluster.env["AWS_ACCESS_KEY_ID"] = ""
+        self.assertIn(str(self.site.keys), self.site.cli("history", "--verify", code=2))
+
     def test_a_wrong_clock_stops_neither_archiving_nor_restoring(self):
         self.s3.clock_ahead_s = 86400
         self.site.start()
@@ -224,6 +256,131 @@ class TestWriting(unittest.TestCase):
         self.s3.clock_ahead_s = -3600
         self.site.insert()
         self.assertEqual(self.site.restored_rows(), 2)
+
+
+class TestTrial(unittest.TestCase):
+    """What `config set archive` finds out."""
+
+    def setUp(self):
+        self.site = Site(self.addCleanup)
+        self.s3 = self.site.s3
+        self.site.start(archives=False, FLOTILLA_HISTORY="0")
+
+    def set_archive(self, code=0):
+        return self.site.cli("config", "set", "archive", self.site.url, code=code)
+
+    def test_a_bucket_that_replaces_no_file_is_refused_until_its_lock_is_lifted(self):
+        for lock in error(409, "ObjectLockedByBucketPolicy"), error(403, "RetentionPolicyNotMet"):
+            self.s3.hook = lambda r: r.kind in ("put", "delete") and r.key in self.s3.objects and lock
+            self.assertRegex(self.set_archive(code=2), f"refuses to replace a file.* {lock.status} ")
+            self.assertNotIn("s3://", self.site.cli("config", "archive"))
+        self.s3.hook = None
+        self.assertNotIn("lifecycle", self.set_archive())
+        self.site.insert()
+
+    def test_a_limit_on_writes_to_one_name_is_no_lock(self):
+        limit = Once(put=error(429, "SlowDown"))
+        self.s3.hook = lambda r: r.key in self.s3.objects and limit(r)
+        self.set_archive()
+        self.assertFalse(limit.left)
+        self.assertFalse(self.s3.keys("trial"))
+
+    def test_a_bucket_with_versions_is_told_its_rule(self):
+        for version, needs_rule in ("null", False), ("3sL4kqtJ", True):
+            self.s3.hook = lambda r: r.kind in ("put", "delete") and dataclasses.replace(
+                self.s3.answer(r), headers={"x-amz-version-id": version})
+            self.assertEqual("NoncurrentVersionExpiration" in self.set_archive(), needs_rule)
+
+
+class TestCopies(unittest.TestCase):
+    """An archive is copied file by file, as `aws s3 sync` does it."""
+
+    def setUp(self):
+        self.site = Site(self.addCleanup)
+        self.s3 = self.site.s3
+        self.folder = self.site.home / "archive"
+        self.bucket, self.directory = self.s3.url("archive"), f"file://{self.folder}"
+        self.site.start(archives=False, FLOTILLA_ARCHIVE_INTERVAL="100")
+
+    def files(self, url):
+        if url == self.bucket:
+            return self.s3.keys()
+        return [str(path.relative_to(self.site.home)) for path in self.folder.rglob("*") if path.is_file()]
+
+    def move_to(self, url):
+        """Returns the names of the LTX files."""
+        self.site.cli("config", "unset", "archive")
+        wait_for("the archiver to end", lambda: not child_of(self.site.cluster[1], b"flotilla-archiver"))
+        if url == self.bucket:
+            for name in self.files(self.directory):
+                self.s3.store(name, (self.site.home / name).read_bytes())
+        else:
+            with self.s3.lock:
+                for name, data in self.s3.objects.items():
+                    (self.site.home / name).parent.mkdir(parents=True, exist_ok=True)
+                    (self.site.home / name).write_bytes(data)
+        return {name for name in self.files(url) if name.endswith(".ltx")}
+
+    def restored(self, url, database):
+        file = self.site.home / "restored.db"
+        file.unlink(missing_ok=True)
+        done = self.site.cluster.cli("restore", database, "--from", url, "--to", str(file))
+        if done.returncode != 0:
+            raise LookupError(done.stderr)
+        rows = subprocess.run(["sqlite3", file, "SELECT x FROM t"], text=True, capture_output=True)
+        return rows.stdout.splitlines()
+
+    def add(self, url, value, database="app"):
+        with self.site.cluster[1].client(database, timeout=60.0) as client:
+            client.sql("CREATE TABLE IF NOT EXISTS t(x)", limit=60)
+            client.sql("INSERT INTO t VALUES (?)", value, limit=60)
+        wait_for("the row to be archived", lambda: value in self.restored(url, f"./{database}.db"), 60)
+
+    def folders(self, url):
+        return [line["folder"] for line in json.loads(self.site.history("-o", "json", url=url))["databases"]]
+
+    def read_continue_and_prune(self, first, second):
+        self.site.cli("config", "set", "archive", first)
+        for value in "1", "2":
+            self.add(first, value)
+        copied = self.move_to(second)
+        self.assertEqual(self.restored(second, "app"), ["1", "2"])
+        self.site.cli("config", "set", "archive", second)
+        self.add(second, "3")
+        self.assertEqual(self.restored(second, "app"), ["1", "2", "3"])
+        self.assertEqual(self.folders(second), ["app.db"])
+        self.assertLess(copied, set(self.files(second)))
+        self.site.history("--verify", url=second)
+        self.assertNotIn("archive_lost_files", self.site.cluster[1].log())
+
+        self.site.cli("drop", "app", "--yes")
+        self.site.cluster[1].kill()
+        self.site.cluster[1].start(more_flags=["--archive-keep=1s"])
+        wait_for("both layouts to expire", lambda: not any(name.endswith(".ltx") for name in self.files(second)), 60)
+
+    def test_from_a_bucket_to_a_directory(self):
+        self.read_continue_and_prune(self.bucket, self.directory)
+
+    def test_from_a_directory_to_a_bucket(self):
+        self.read_continue_and_prune(self.directory, self.bucket)
+
+    def test_windows_takes_every_folder_and_tells_them_apart(self):
+        names = ["app", "App", "APP", "aux", "COM1.old", "a:b*c", 'a"<>|\\ ', "Ä", "ä", "auxiliary", "Upper"]
+        self.site.cli("config", "set", "archive", self.directory)
+        for name in names:
+            self.add(self.directory, name, name)
+        folders = self.folders(self.directory)
+        self.assertEqual(len({folder.casefold() for folder in folders}), len(names))
+        self.assertLessEqual({"app.db", "%61ux.db", "auxiliary.db", "Upper.db"}, set(folders))
+        for folder in folders:
+            self.assertNotRegex(folder, re.compile(r'[:*?"<>|\\]|[. ]$|^(aux|com\d)(\.|$)', re.IGNORECASE))
+
+        self.move_to(self.bucket)
+        self.site.cli("config", "set", "archive", self.bucket)
+        for name in names:
+            self.add(self.bucket, "later", name)
+            self.assertEqual(self.restored(self.bucket, f"./{name}.db"), [name, "later"])
+        self.assertEqual(self.folders(self.bucket), folders)
 
 
 if __name__ == "__main__":
