@@ -312,7 +312,7 @@ class Model:
 
     def check_archive(self, name, rows):
         lives = self.story.lives[name]
-        rows.sort(key=lambda row: (len(row["folder"]), row["folder"]))
+        rows.sort(key=lambda row: int(row["folder"].partition("~")[2] or 1))
         self.assertEqual([bool(row["dropped_at"]) for row in rows], [life.is_dropped for life in lives], rows)
         for life, row in zip(lives, rows):
             # Only a leader whose own history has a gap may leave something out.

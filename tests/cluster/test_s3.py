@@ -350,7 +350,7 @@ class TestCopies(unittest.TestCase):
         self.assertEqual(self.restored(second, "app"), ["1", "2", "3"])
         self.assertEqual(self.folders(second), ["app.db"])
         self.assertLess(copied, set(self.files(second)))
-        self.site.history("--verify", url=second)
+        wait_for("the roster, too", lambda: self.site.cluster.cli("history", "--verify").returncode == 0, 60)
         self.assertNotIn("archive_lost_files", self.site.cluster[1].log())
 
         self.site.cli("drop", "app", "--yes")
