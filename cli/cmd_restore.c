@@ -121,7 +121,7 @@ int restore_open_temporary(struct source *s, int fd, const char *what)
         complain("%s: %s; set TMPDIR to a local folder with room for the database", path,
                  strerror(errno));
     } else {
-        rc = source_open(s, path, false);
+        rc = source_open(s, path, SOURCE_MOMENT);
         unlink(path);
     }
     s->path = what;

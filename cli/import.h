@@ -27,10 +27,16 @@ struct source
     const struct position *moment; /* borrowed; NULL: it is no moment of the history */
 };
 
-/* CLI_OK, or CLI_REFUSED after a complaint; close it in any case. check: run
- * PRAGMA quick_check first. */
-int source_open(struct source *s, const char *path, bool check);
+/* Only a moment, which has its checksum, may be empty. SOURCE_CHECKED runs PRAGMA quick_check. */
+enum source_kind { SOURCE_MOMENT, SOURCE_UNCHECKED, SOURCE_CHECKED };
+
+/* CLI_OK, or CLI_REFUSED after a complaint; close it in any case. */
+int source_open(struct source *s, const char *path, enum source_kind kind);
 void source_close(struct source *s);
+
+/* True if the file ends before a page that its WAL lacks, too. SQLite would read zeros there. */
+bool source_is_cut(sqlite3 *db);
+#define SOURCE_CUT "is cut short, so nothing was written: copy it again, or use another backup"
 
 /* The first column of the first row, "" if there is none or it is NULL. False:
  * sqlite3_errmsg() tells why. */

@@ -62,7 +62,7 @@ int import_file(const struct args *a, const char *command, import_ask *ask)
         args_timeout(a, command, &o.timeout_s) != CLI_OK) {
         return CLI_USAGE;
     }
-    rc = source_open(&s, a->words[0], !a->no_check);
+    rc = source_open(&s, a->words[0], a->no_check ? SOURCE_UNCHECKED : SOURCE_CHECKED);
     rc = rc == CLI_OK ? import_find_node(a, &dir) : rc;
     if (rc == CLI_OK) {
         o.dir = dir;

@@ -301,7 +301,7 @@ static int open_moment(struct search *s, struct source *source)
         asked = moment_ask(s->to->dir, db_exact(s->name, exact), a->at, NULL, NULL, &s->file);
     }
     if (asked == FLO_OK) {
-        return source_open(source, s->file.path, false); /* it has its checksum */
+        return source_open(source, s->file.path, SOURCE_MOMENT);
     }
     complain("%s", s->file.why);
     if (asked == FLO_INVALID) { /* there never was such a moment, or the user may not read it */

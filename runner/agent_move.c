@@ -204,6 +204,9 @@ static int move_database(struct place *from, struct place *to, const struct stat
     if (!from->is_locked || from->txid > 0) {
         rc = open_database(from->path, &source, &page_size);
     }
+    if (rc == 0 && !from->is_locked && source_is_cut(source)) {
+        rc = agent_refuse(EIO, from->path, SOURCE_CUT);
+    }
     if (rc == 0 && to->is_locked) {
         rc = copy_over(source, page_size, to);
     } else if (rc == 0 && to->dir[0] != '\0') {
@@ -288,7 +291,7 @@ static bool side_files_follow(const char *from, const char *to)
 static int move_file(const char *from_path, const char *to_path, const struct stat *st, int flags)
 {
     bool is_ascending = strcmp(from_path, to_path) < 0;
-    bool is_database = file_may_be_database(from_path) && newfile_is_database(from_path);
+    bool is_database = S_ISREG(st->st_mode) && newfile_is_database(from_path);
     struct place from, to;
     int rc;
 

@@ -118,6 +118,14 @@ class EitherWay:
         self.assertEqual(query(outside), "4")
         self.everywhere("a.db", None)
 
+    def test_a_file_that_is_cut_replaces_nothing(self):
+        cut = self.cluster.base / f"{self.database}-cut.db"
+        self.add("a.db", "old")
+        self.add(cut, "new")
+        os.truncate(cut, cut.stat().st_size - 1)
+        self.file("rename", cut, "a.db", error=errno.EIO, reason="cut short")
+        self.everywhere("a.db", "old")
+
     def test_truncating_empties_it(self):
         for verb in "truncate", "ftruncate":
             self.add("a.db", "old")

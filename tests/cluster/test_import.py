@@ -107,15 +107,35 @@ class TestImport(ImportTest):
         self.cluster.wait_converged(self.database)
         self.assertEqual(self.plain(3).one("PRAGMA user_version"), 5)
 
-    def test_an_empty_file(self):
-        path = self.file("source")
-        path.touch()
-        told = self.do_import(path)
-        self.assertEqual(told["pages"], 1)
-        self.cluster.wait_converged(self.database)
-        self.client(2).sql("CREATE TABLE t(x)")
-        self.cluster.wait_converged(self.database)  # another node is asked whether it is empty
-        self.do_import(path, code=1)
+    def assert_refused(self, path, why):
+        for command in ["import"], ["restore", "--yes"], ["restore", "--yes", "--no-check"]:
+            self.assertIn(why, self.cli(*command, path, self.database, code=1))
+
+    def test_a_file_that_is_empty_or_cut_changes_nothing(self):
+        self.client(1).sql("CREATE TABLE mine(x)")
+        before = self.cluster.wait_converged(self.database)
+        path = self.source("INSERT INTO t(v) VALUES (randomblob(20000))", rows=1)
+        whole = path.read_bytes()
+        for n in len(whole) - 1, len(whole) - 3000, len(whole) - 4096, 4096, 2000, 100, 1, 0:
+            with self.subTest(n):
+                path.write_bytes(whole[:n])
+                self.assert_refused(path, "cut short" if n else "is empty")
+        self.assertEqual(self.cluster.wait_converged(self.database), before)
+
+    def test_a_wal_makes_up_only_for_the_pages_that_it_has(self):
+        live, path = self.source("CREATE TABLE u AS SELECT randomblob(20000)", rows=1, journal_mode="WAL"), self.file("copy")
+        db = sqlite3.connect(live, isolation_level=None)
+        self.addCleanup(db.close)
+        db.execute("CREATE TABLE later AS SELECT randomblob(90000)")
+        whole, wal = live.read_bytes(), pathlib.Path(f"{live}-wal").read_bytes()
+        beside = self.file("copy-wal")
+        beside.write_bytes(wal)
+        for n in len(whole) - 1, len(whole) - 4096, 1, 0:
+            path.write_bytes(whole[:n])
+            self.assert_refused(path, "cut short" if n else "is empty")
+            self.assertEqual(beside.read_bytes(), wal)
+        path.write_bytes(whole)
+        self.check(path)
 
     def test_what_cannot_be_imported_is_refused(self):
         garbage = self.file("garbage")
