@@ -23,29 +23,18 @@ static bool is_of_ffbe68a(const struct label *label)
     return label->cluster == 0 || label->is_inherited;
 }
 
-/* If that cannot be found out, the user is asked. */
-static bool ends_with_content(const struct inventory *inv, uint64_t content)
-{
-    uint64_t checksum;
-    struct draft d;
-    bool same = draft_open(&d, inv->line.store->temporary) == FLO_OK &&
-                retrieve(inv, (struct aim){0, UINT64_MAX, INT64_MAX}, &d) == FLO_OK &&
-                draft_checksum_with(&d, NULL, &checksum) == FLO_OK && checksum == content;
-
-    draft_close(&d);
-    return same;
-}
-
 /* Does the later line carry on the database of the earlier one? ffbe68a did not record origins, so its
  * lines are judged by their times. */
 static bool carries_on(const struct inventory *earlier, const struct inventory *later)
 {
+    uint64_t content;
+
     if (is_of_ffbe68a(&later->label)) {
         return earlier->to.time_us <= later->from.time_us || later->from.position.txid == 0;
     }
     return later->label.origin.position.txid > 0 && later->label.origin_pages == earlier->n_pages &&
            (later->label.origin.position.checksum == earlier->to.position.checksum ||
-            ends_with_content(earlier, later->label.origin_content));
+            (inventory_content(earlier, &content) && content == later->label.origin_content));
 }
 
 /* False: two clusters have unrelated databases of this name. */

@@ -319,7 +319,7 @@ static bool is_slice_over(const struct feed *f, const struct feed_turn *turn)
 }
 
 /* The draft may grow by what is applied to it, and the file that is sent is written first. */
-static int check_disk(struct feed_turn *turn, uint64_t bytes)
+int feed_check_disk(struct feed_turn *turn, uint64_t bytes)
 {
     struct statvfs v;
 
@@ -387,6 +387,7 @@ static int follow(struct feed *f, struct feed_turn *turn)
     const struct change *c = &w->replay.change;
     uint32_t serial = w->replay.file.serial;
     bool was_blank = w->draft.n_pages <= 1 || w->is_part;
+    uint64_t content;
     int rc = replay_next(&w->replay);
 
     if (rc != FLO_OK) {
@@ -399,7 +400,7 @@ static int follow(struct feed *f, struct feed_turn *turn)
         rc = send_slice(f, turn);
     }
     if (rc == FLO_OK && (c->has_parcel || w->first_us == 0)) {
-        rc = check_disk(turn, c->bytes);
+        rc = feed_check_disk(turn, c->bytes);
     }
     if (rc != FLO_OK) {
         return rc;
@@ -410,11 +411,16 @@ static int follow(struct feed *f, struct feed_turn *turn)
     }
     w->first_us = w->first_us != 0 ? w->first_us : c->after.time_us;
     w->is_part = c->is_part;
-    if (was_blank && c->n_pages > 1 && !c->is_part && !f->label.is_inherited &&
+    if (f->label.lost_us != 0 && !c->is_part && c->n_pages > 0 &&
+        draft_checksum_with(&w->draft, NULL, &content) == FLO_OK && content == f->label.lost_content) {
+        f->label.lost_us = 0;
+        rc = feed_relabel(f, turn, f->label);
+    }
+    if (rc == FLO_OK && was_blank && c->n_pages > 1 && !c->is_part && !f->label.is_inherited &&
         (f->label.origin.position.txid == 0 || f->sent.position.txid == 0)) {
         return send_origin(f, turn);
     }
-    return FLO_OK;
+    return rc;
 }
 
 /* ---- A turn -------------------------------------------------------------------------------- */

@@ -36,6 +36,9 @@ static inline bool feed_is_live(const struct feed *f, const struct feed_turn *tu
     return turn->goal.is_live && turn->goal.life == f->label.life;
 }
 
+/* FLO_FULL unless the node's disk has room for a draft and a file of this size. */
+int feed_check_disk(struct feed_turn *turn, uint64_t bytes);
+
 /* ---- feed_line.c ---- */
 
 /* The term of this entry of the leader's log; 0: not known. */

@@ -213,6 +213,18 @@ static uint64_t next_life(const struct feed *f, const struct feed_turn *turn)
     return turn->goal.is_live ? turn->goal.life : LIFE_UNKNOWN;
 }
 
+/* So that a restore of the diverged line is recognised. If this fails, its note only stays longer. */
+static void remember_loss(const struct feed *f, struct feed_turn *turn, struct label *next)
+{
+    struct inventory inv = {.line = feed_line(f, turn)};
+
+    next->lost_us = turn->mark_us;
+    if (inventory_take(&inv) == FLO_OK && feed_check_disk(turn, inventory_database_bytes(&inv)) == FLO_OK) {
+        (void)inventory_content(&inv, &next->lost_content);
+    }
+    inventory_close(&inv);
+}
+
 /* If another cluster has taken the next number, the next step tries the one after it. */
 int feed_next_line(struct feed *f, struct feed_turn *turn)
 {
@@ -232,6 +244,9 @@ int feed_next_line(struct feed *f, struct feed_turn *turn)
         label.born_us = birth_of(&f->work->track, label.life);
     } else if ((rc = check_writer(turn)) != FLO_OK) {
         return rc;
+    }
+    if (f->label.state == LINE_DIVERGED && f->label.txid > 0) {
+        remember_loss(f, turn, &label);
     }
     label.term = feed_term_at(turn, label.life);
     label.is_written = label.life == turn->goal.life && turn->goal.position.txid > 0;

@@ -104,7 +104,7 @@ bool label_print(FILE *f, const char *db, const struct label *l, const struct ju
 
     snprintf(cluster, sizeof cluster, "%016" PRIx64, l->cluster);
     return record_print(
-        f, json_pack(LABEL_FIELDS ", s:[I, I], s:o*}",
+        f, json_pack(LABEL_FIELDS ", s:[I, I], s:[I, I], s:o*}",
                      "file", line_escape(db, false, file), "number", (int)l->id.number, "escaped",
                      l->id.spelling != SPELLING_PLAIN, "cluster", cluster, "life",
                      (json_int_t)l->life, "state", states[l->state], "born_us",
@@ -115,6 +115,7 @@ bool label_print(FILE *f, const char *db, const struct label *l, const struct ju
                      l->is_inherited, "txids", (json_int_t)l->first_txid, (json_int_t)l->txid,
                      "gap_us", (json_int_t)l->gap_us, "skips", skips_json(l), "jumps",
                      jumps_json(jumps), "terms", (json_int_t)l->term, (json_int_t)l->seen_term,
+                     "lost", (json_int_t)l->lost_us, (json_int_t)l->lost_content,
                      "strict", l->id.spelling == SPELLING_STRICT ? json_true() : NULL));
 }
 
@@ -150,17 +151,18 @@ bool label_parse(const char *record, char db[DB_NAME_MAX + 1], struct label *out
                  struct jumps *jumps)
 {
     json_t *v = record_parse(record), *list, *skips;
-    json_int_t life, born, dropped, gap, origin[5], txids[2], terms[2] = {0};
+    json_int_t life, born, dropped, gap, origin[5], txids[2], terms[2] = {0}, lost[2] = {0};
     const char *file, *cluster, *state;
     int number, is_escaped, is_written, is_inherited, is_strict = false;
     enum line_state k = LINE_OPEN;
     bool ok = json_unpack(
-                  v, LABEL_FIELDS ", s?[I, I], s?b}",
+                  v, LABEL_FIELDS ", s?[I, I], s?[I, I], s?b}",
                   "file", &file, "number", &number, "escaped", &is_escaped, "cluster", &cluster,
                   "life", &life, "state", &state, "born_us", &born, "dropped_us", &dropped, "origin",
                   &origin[0], &origin[1], &origin[2], &origin[3], &origin[4],
                   "written", &is_written, "inherited", &is_inherited, "txids", &txids[0], &txids[1],
                   "gap_us", &gap, "skips", &skips, "jumps", &list, "terms", &terms[0], &terms[1],
+                  "lost", &lost[0], &lost[1],
                   "strict", &is_strict) == 0;
     enum spelling spelling = is_strict ? SPELLING_STRICT : ok && is_escaped ? SPELLING_ESCAPED : SPELLING_PLAIN;
 
@@ -185,6 +187,8 @@ bool label_parse(const char *record, char db[DB_NAME_MAX + 1], struct label *out
                               .is_inherited = is_inherited,
                               .first_txid = (uint64_t)txids[0],
                               .txid = (uint64_t)txids[1],
+                              .lost_us = lost[0],
+                              .lost_content = (uint64_t)lost[1],
                               .gap_us = gap};
         ok = is_time(gap) && parse_skips(skips, out);
     }

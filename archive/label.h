@@ -50,6 +50,8 @@ struct label
     struct skip skips[SKIPS_MAX]; /* the newest ones, in order */
     unsigned n_skips;
     int64_t gap_us; /* the time of the copy that follows the newest gap; 0: there is no gap */
+    int64_t lost_us;       /* it began then, after a line that diverged; 0: no, or that line's end was restored */
+    uint64_t lost_content; /* of that end, like origin_content; 0: not known */
 };
 
 /* Where eras begin (history/era.h); the newest ones. */

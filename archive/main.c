@@ -16,7 +16,7 @@
  *               others IDS          it has these clusters' rosters, too
  *               lost NAME           it has lost files of this database
  *               gap NAME            it has a gap in this database; without a name: in none
- *               orphan NAME         likewise: the cluster lacks this database, and no drop is known
+ *               ahead TEXT          it has commits that the cluster lacks; without a text: it has none
  *               damaged NAME        this track needs a new base
  *               note TEXT           for the log
  *
@@ -25,7 +25,11 @@
  *   flotilla-probe DIRECTORY URL KEYS-FILE NODE CLUSTER-ID PARENT-PID
  *
  * As flotilla-trial, it tries a bucket that is not the archive yet. The line is then "refused TEXT" if the
- * bucket can never be one, "versioned" if it keeps what is deleted, or else "error". */
+ * bucket can never be one, "versioned" if it keeps what is deleted, or else "error".
+ *
+ * --recover starts it likewise as flotilla-survey. Before its "error", it tells the end of each line:
+ *
+ *   line DROPPED LIFE TERM TXID CHECKSUM FOLDER/NAME */
 #include <curl/curl.h>
 #include <jansson.h>
 #include <poll.h>
@@ -182,10 +186,11 @@ static _Noreturn void probe(const char *node, bool is_trial)
 int main(int argc, char **argv)
 {
     bool is_trial = strcmp(argv[0], "flotilla-trial") == 0, probes = is_trial || strcmp(argv[0], "flotilla-probe") == 0;
+    bool surveys = strcmp(argv[0], "flotilla-survey") == 0;
     pid_t parent = (pid_t)strtol(argv[argc - 1], NULL, 10);
     char why[MOMENT_WHY_BYTES];
 
-    if (argc != (probes ? PROBE_ARGUMENTS : ARGUMENTS) || archive_url_parse(argv[URL], &all.url) != NULL) {
+    if (argc != (probes || surveys ? PROBE_ARGUMENTS : ARGUMENTS) || archive_url_parse(argv[URL], &all.url) != NULL) {
         fputs("flotilla-archiver must be started by a flotillad of the same release; after an "
               "upgrade, restart the daemon\n",
               stderr);
@@ -209,6 +214,9 @@ int main(int argc, char **argv)
     act_as_owner(parent);
     if (probes) {
         probe(argv[PROBE_NODE], is_trial);
+    }
+    if (surveys) {
+        tasks_survey();
     }
     all.keep_us = strtoll(argv[KEEP_S], NULL, 10) * SECOND_US;
     all.interval_us = strtoll(argv[INTERVAL_MS], NULL, 10) * 1000;

@@ -441,6 +441,17 @@ int retrieve(const struct inventory *inv, struct aim aim, struct draft *d)
     return rc == FLO_DUPLICATE || rc == FLO_STALE ? FLO_OK : rc;
 }
 
+bool inventory_content(const struct inventory *inv, uint64_t *content)
+{
+    struct draft d;
+    bool ok = draft_open(&d, inv->line.store->temporary) == FLO_OK &&
+              retrieve(inv, (struct aim){0, UINT64_MAX, INT64_MAX}, &d) == FLO_OK && d.n_pages > 0 &&
+              draft_checksum_with(&d, NULL, content) == FLO_OK;
+
+    draft_close(&d);
+    return ok;
+}
+
 /* ---- All of it ----------------------------------------------------------------------------- */
 
 struct verification

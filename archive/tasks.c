@@ -119,7 +119,7 @@ void task_put_line(struct task *t, const struct label *label)
     l = &t->lines[i];
     if ((l->cluster == all.writer.cluster || label->cluster == all.writer.cluster) &&
         (l->cluster != label->cluster || l->state != label->state ||
-         l->is_written != label->is_written || l->gap_us != label->gap_us)) {
+         l->is_written != label->is_written || l->gap_us != label->gap_us || l->lost_us != label->lost_us)) {
         all.unlisted_at = earlier(all.unlisted_at, t->complete_at);
     }
     all.has_new_txids |= l->txid != label->txid || l->seen_term != label->seen_term;
@@ -537,47 +537,57 @@ static void review_lines(void)
     }
 }
 
-/* *said stays valid, because tasks are never freed. */
-static void tell_name(const char *word, const struct task *t, const char **said)
+static void tell_news(const char *word, const char *text, char said[MOMENT_WHY_BYTES])
 {
-    const char *name = t != NULL ? t->name : "";
+    char line[MOMENT_WHY_BYTES];
 
-    if (*said == NULL || strcmp(name, *said) != 0) {
-        *said = name;
-        say(word, t != NULL ? db_label(name) : "");
+    snprintf(line, sizeof line, "%s%.900s", word, text); /* so even an empty text is said at first */
+    if (strcmp(line, said) != 0) {
+        strcpy(said, line);
+        say(word, text);
     }
 }
 
-static bool is_orphan(const struct task *t)
+/* Commits that are never restored are named as long as moments are kept; a whole database until its name is back. */
+static void describe_loss(const struct task *t, const struct label *l, int64_t now_at, char text[MOMENT_WHY_BYTES])
 {
-    const struct label *last = t->n_lines > 0 && t->is_met ? &t->lines[t->n_lines - 1] : NULL;
+    char db[DB_ARGUMENT_BYTES], folder[SHELL_BYTES(LINE_NAME_BYTES)];
+    struct line line;
 
-    return all.is_called && !t->goal.is_live && last != NULL && last->cluster == all.writer.cluster &&
-           last->state == LINE_DIVERGED && last->is_written;
+    if (all.is_called && t->is_met && l->cluster == all.writer.cluster && l->state == LINE_DIVERGED && l->is_written &&
+        (l == &t->lines[t->n_lines - 1] ||
+         (l[1].state == LINE_OPEN && l[1].lost_us != 0 && l[1].lost_us > horizon_us(now_at)))) {
+        line_init(&line, nullptr, t->name, l->id);
+        fail_with(text, FLO_OK,
+                  "it keeps %s up to transaction %" PRIu64 ", and the cluster went on without that state. To get it "
+                  "back: flotilla restore %s --from URL --folder %s ('flotilla history --from URL' marks all such folders)",
+                  db_label(t->name), l->txid, db_argument(t->name, db), shell_quote(line.name, folder));
+    }
 }
 
-/* Tell the daemon which database has the newest gap that has not expired, and one that only the archive has. */
+/* Tell the daemon which database has the newest gap that has not expired, and one of which only the archive has commits. */
 static void tell_names(int64_t now_at)
 {
-    static const char *said_gap, *said_orphan;
-    const struct task *newest = NULL, *orphan = NULL;
+    static char said_gap[MOMENT_WHY_BYTES], said_ahead[MOMENT_WHY_BYTES];
+    const char *gap = "";
+    char ahead[MOMENT_WHY_BYTES] = "";
     int64_t newest_us = horizon_us(now_at);
 
     for (size_t i = 0; i < all.tasks.n; i++) {
         const struct task *t = all.tasks.items[i];
 
-        orphan = is_orphan(t) ? t : orphan;
         for (unsigned k = 0; k < t->n_lines; k++) {
             const struct label *l = &t->lines[k];
 
+            describe_loss(t, l, now_at, ahead);
             if (l->cluster == all.writer.cluster && l->gap_us != 0 && l->gap_us > newest_us) {
-                newest = t;
+                gap = db_label(t->name);
                 newest_us = l->gap_us;
             }
         }
     }
-    tell_name("gap", newest, &said_gap);
-    tell_name("orphan", orphan, &said_orphan);
+    tell_news("gap", gap, said_gap);
+    tell_news("ahead", ahead, said_ahead);
 }
 
 /* The first report also ends the error with which the last process has ended. */

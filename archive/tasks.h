@@ -123,4 +123,7 @@ void tasks_mark(int64_t mark_at, int64_t aging_us);
 /* Learn the archive's lines, write this generation of the roster, and start its thread. */
 void tasks_open_archive(const char *cluster_name, bool may_make);
 
+/* Tell where each of the cluster's lines ends, or of any cluster's if its id is 0. Writes nothing. */
+[[noreturn]] void tasks_survey(void);
+
 #endif

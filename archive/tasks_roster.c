@@ -5,6 +5,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "archive/retrieve.h"
 #include "archive/tasks.h"
 #include "core/clock.h"
 #include "core/error.h"
@@ -298,4 +299,46 @@ void tasks_open_archive(const char *cluster_name, bool may_make)
     }
     pthread_mutex_unlock(&all.lock);
     start_thread(keep_roster, NULL);
+}
+
+/* ---- A survey ------------------------------------------------------------------------------ */
+
+static void survey_line(const struct task *t, const struct label *listed)
+{
+    struct inventory inv = {.label = listed->cluster != CLUSTER_UNREAD ? *listed : (struct label){}};
+    const struct label *l = &inv.label;
+    char text[MOMENT_WHY_BYTES];
+
+    line_init(&inv.line, &store, t->name, listed->id);
+    if (inventory_take(&inv) != FLO_OK) {
+        die(store.why);
+    }
+    inventory_close(&inv);
+    if ((l->cluster == all.writer.cluster || all.writer.cluster == 0) && l->state != LINE_DIVERGED && l->txid > 0) {
+        snprintf(text, sizeof text, "%d %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 " %s/%s", label_is_dropped(l),
+                 l->life != LIFE_ANCIENT ? l->life : 0, l->term, l->txid, inv.to.position.checksum, inv.line.name, t->name);
+        say("line", text);
+    }
+}
+
+void tasks_survey(void)
+{
+    struct roster_names names;
+
+    store_init(&store, &all.url, &all.keys, all.temporary);
+    if (rosters_list(&store, &names) != FLO_OK || lines_list(&store, found_folder, nullptr) != FLO_OK) {
+        die(store.why);
+    }
+    if (all.writer.cluster != 0 && rosters_find(&names, all.writer.cluster).generation == 0) {
+        die("it has no list of this cluster's databases: is its disk mounted?");
+    }
+    read_roster(rosters_find(&names, all.writer.cluster), &all.roster);
+    for (size_t i = 0; i < all.tasks.n; i++) {
+        const struct task *t = all.tasks.items[i];
+
+        for (unsigned k = 0; k < t->n_lines; k++) {
+            survey_line(t, &t->lines[k]);
+        }
+    }
+    die("");
 }

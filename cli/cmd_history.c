@@ -105,6 +105,8 @@ static void show_archive(const struct fetch *f, unsigned n)
         printf("but");
     } else if (has_text(archive, "error")) {
         printf("failing");
+    } else if (json_flag(archive, "ahead")) {
+        printf("has commits that the cluster lost");
     } else {
         printf(has_text(archive, "complete_until") ? "up to date" : "not complete yet");
     }

@@ -203,8 +203,8 @@ static void plan(struct run *run, const struct archived_line *lines, size_t n)
         return;
     }
     inv = &c.line->inv;
-    if (c.line > lines) {
-        tell_of_earlier(c.line - 1, inv);
+    for (const struct archived_line *l = lines; l < c.line; l++) {
+        tell_of_earlier(l, inv);
     }
     if (!is_restored(run, inv)) {
         run->items[run->n_items++].choice = c;

@@ -1,6 +1,5 @@
 /* Words on the terminal: complaints, sizes, tables. */
 #include <assert.h>
-#include <ctype.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
@@ -97,18 +96,7 @@ bool confirm_loss(const char *what, const char *name, const char *nothing)
 
 char *shell_word(const char *text)
 {
-    char *word = must(malloc(4 * strlen(text) + 3)), *end = word;
-    bool is_plain = text[0] != '\0';
-
-    for (const char *c = text; *c != '\0'; c++) {
-        is_plain = is_plain && (isalnum((unsigned char)*c) || strchr("_-./:,", *c) != NULL);
-    }
-    end = stpcpy(end, is_plain ? "" : "'");
-    for (; *text != '\0'; text++) {
-        end = *text == '\'' ? stpcpy(end, "'\\''") : mempcpy(end, text, 1);
-    }
-    stpcpy(end, is_plain ? "" : "'");
-    return word;
+    return shell_quote(text, must(malloc(SHELL_BYTES(strlen(text)))));
 }
 
 char *directory_of(const char *path)

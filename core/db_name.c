@@ -55,19 +55,8 @@ const char *db_exact(const char *name, char out[DB_EXACT_MAX + 1])
 const char *db_argument(const char *name, char out[DB_ARGUMENT_BYTES])
 {
     char exact[DB_EXACT_MAX + 1];
-    const char *c = db_exact(name, exact);
-    const char *quote = c[strspn(c, WORD "./-")] == '\0' ? "" : "'";
-    char *end = stpcpy(out, quote);
 
-    for (; *c != '\0'; c++) {
-        if (*c == '\'') {
-            end = stpcpy(end, "'\\''");
-        } else {
-            *end++ = *c;
-        }
-    }
-    stpcpy(end, quote);
-    return out;
+    return shell_quote(db_exact(name, exact), out);
 }
 
 void db_path(char out[DB_PATH_BYTES], const char *dir, const char *name, const char *suffix)

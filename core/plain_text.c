@@ -51,3 +51,16 @@ size_t plain_text(char *s, char instead)
     s[to] = '\0';
     return to;
 }
+
+char *shell_quote(const char *text, char *out)
+{
+    static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:,";
+    const char *quote = text[0] != '\0' && text[strspn(text, plain)] == '\0' ? "" : "'";
+    char *end = stpcpy(out, quote);
+
+    for (; *text != '\0'; text++) {
+        end = *text == '\'' ? stpcpy(end, "'\\''") : mempcpy(end, text, 1);
+    }
+    stpcpy(end, quote);
+    return out;
+}

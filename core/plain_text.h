@@ -11,4 +11,8 @@
 /* Put `instead` in the place of each such character; s gets shorter at most. Returns its length. */
 size_t plain_text(char *s, char instead);
 
+/* The text as one word for a shell, quoted if need be. Returns out, which has SHELL_BYTES(its length). */
+#define SHELL_BYTES(length) (4 * (length) + 3)
+char *shell_quote(const char *text, char *out);
+
 #endif

@@ -216,7 +216,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/fork.c daemon/fork.h \
     daemon/leave.c daemon/leave.h \
     daemon/survivor.c daemon/survivor.h \
-    daemon/recover.c daemon/recover.h daemon/recover_db.c daemon/recover_db.h \
+    daemon/recover.c daemon/recover.h daemon/recover_archive.c daemon/recover_db.c daemon/recover_db.h \
     daemon/recover_log.c daemon/recover_log.h
 
 DAEMON_LIBS = daemon/libdaemon.a changes/libdiffer.a dialect/libdialect.a $(HISTORY_LIBS) $(TRUST_LIBS) \

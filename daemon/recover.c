@@ -3,7 +3,7 @@
  * - lock the directory, so that no daemon uses it
  * - read the log: the term of its last entry and its index are what raft compares
  *   logs by (raft paper, section 5.4.1)
- * - find out what can be built of each database (recover_db.h), and print it
+ * - find out what can be built of each database (recover_db.h), compare that with the archive, and print it
  * - if anything is given up, keep the log, that list and the unused parcels in one folder
  * - append a configuration with this node as the only voter
  * - build the databases. This comes last, so that the old cluster never sees a renumbered
@@ -54,11 +54,11 @@ static void show(struct survivor *s)
            "If that differs by database, choose one node, and restore the other databases from\n"
            "their best survivors afterwards: see \"No majority\" in troubleshooting.md.\n"
            "On that node only, run again with\n\n"
-           "  --recover %s\n\n"
+           "  --recover %s%s\n\n"
            "It becomes a cluster of one. Commits that are not in its log are lost. Never start\n"
            "the other nodes with their old directories again: keep those elsewhere, and add\n"
            "the nodes again (flotilla join, or flotilla member add).\n",
-           s->token);
+           s->token, s->consent);
 }
 
 /* ---- Recovering ------------------------------------------------------------------------------ */
@@ -216,14 +216,18 @@ int recover(const struct settings *set)
 {
     static struct survivor s;
     bool shows = strcmp(set->recover, "show") == 0, is_resumed;
+    size_t n = strspn(set->recover, "0123456789-");
+    char state[TOKEN_SIZE]; /* the token without its consent */
     int rc;
 
     rc = survivor_open(&s, set);
     if (rc != 0) {
         return rc;
     }
-    is_resumed = resumes(&s, set->recover);
-    if (!shows && !is_resumed && strcmp(set->recover, s.token) != 0) {
+    n -= n > 0 && set->recover[n] != '\0';
+    snprintf(state, sizeof state, "%.*s", (int)n, set->recover);
+    is_resumed = resumes(&s, state);
+    if (!shows && !is_resumed && strcmp(state, s.token) != 0) {
         return settings_fail("--recover %s is not this node's state, which is %s; run --recover "
                              "show on every survivor first",
                              set->recover, s.token);
@@ -235,6 +239,11 @@ int recover(const struct settings *set)
     if (shows) {
         show(&s);
         return 0;
+    }
+    if (!is_resumed && s.consent[0] != '\0' && strcmp(set->recover + n, s.consent) != 0) {
+        puts(s.report);
+        return settings_fail("nothing was changed, because of the archive: see its report. To go on without "
+                             "those commits, use --recover %s%s", s.token, s.consent);
     }
     return make_alone(&s, is_resumed);
 }

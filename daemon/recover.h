@@ -7,7 +7,8 @@
  *   flotillad … --recover TOKEN         does it, if the token is still right
  *
  * The token is NODE-TERM-INDEX, of the last entry in the log: it cannot be typed
- * without having looked, and not for another state than the one looked at. */
+ * without having looked, and not for another state than the one looked at. If the archive has
+ * more, or cannot be read, the token ends with words that accept this. */
 #ifndef FLOTILLA_RECOVER_H
 #define FLOTILLA_RECOVER_H
 

@@ -97,6 +97,7 @@ int survivor_plan(struct survivor *s)
     }
     fprintf(out, "Databases with every transaction that its log names: %zu of %zu.\n",
             n - s->n_incomplete, n);
+    s->consent = s->node->settings.recover[0] != '\0' ? survivor_survey(s, out) : "";
     return fclose(out) == 0 ? 0 : complain("cannot list the databases", strerror(errno));
 }
 

@@ -27,6 +27,7 @@ struct survivor
     struct name_list chains;
     struct salvage *plans; /* one for each chain */
     size_t n_incomplete;
+    const char *consent; /* what the token must end with, because of the archive; borrowed */
     char *report; /* the plans, as they are printed */
 };
 
@@ -36,8 +37,11 @@ int survivor_open(struct survivor *s, const struct settings *set);
 /* The same without settings. */
 int survivor_open_directory(struct survivor *s, const char *dir);
 
-/* Fills chains, plans and report. */
+/* Fills chains, plans and report; for --recover also the consent. */
 int survivor_plan(struct survivor *s);
+
+/* Prints which commits only the archive has, or that it cannot be read. Returns the consent. Once in a process. */
+const char *survivor_survey(const struct survivor *s, FILE *out);
 
 /* Carries out the plans, and sets the files of dropped databases aside. */
 int survivor_build(const struct survivor *s);

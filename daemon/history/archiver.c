@@ -202,8 +202,8 @@ static void take_line(struct archiver *a, char *line)
     } else if (strcmp(line, "generation") == 0) {
         a->generation = strtoull(rest, NULL, 10);
         a->generation_at = uv_now(node_of(a)->loop);
-    } else if (strcmp(line, "orphan") == 0) {
-        snprintf(a->orphan, sizeof a->orphan, "%s", rest);
+    } else if (strcmp(line, "ahead") == 0) {
+        snprintf(a->ahead, sizeof a->ahead, "%s", rest);
     } else if (strcmp(line, "others") == 0) {
         snprintf(a->others, sizeof a->others, "%s", rest);
     } else if (strcmp(line, "gap") == 0) {
@@ -450,7 +450,7 @@ void archiver_follow_settings(struct archiver *a)
     dismiss(a);
     a->start_at = 0;
     a->unserved_us = 0;
-    a->others[0] = a->gap[0] = a->orphan[0] = '\0';
+    a->others[0] = a->gap[0] = a->ahead[0] = '\0';
     for (unsigned i = 0; i < peers->n; i++) {
         learn_use(a, &peers->list[i]);
     }
@@ -488,13 +488,19 @@ void archiver_close(struct archiver *a)
     }
 }
 
-void archiver_init(struct archiver *a, struct history *h)
+void archiver_locate(char program[PATH_MAX])
 {
     static const char *const folders[] = {"../archive", "../libexec/flotilla", NULL};
 
-    *a = (struct archiver){.history = h, .program = FLOTILLA_LIBEXECDIR "/" NAME};
+    snprintf(program, PATH_MAX, FLOTILLA_LIBEXECDIR "/" NAME);
+    (void)sibling_find(NAME, folders, X_OK, program); /* if not found, the installed path stays */
+}
+
+void archiver_init(struct archiver *a, struct history *h)
+{
+    *a = (struct archiver){.history = h};
     a->settings_hash = settings_hash(a);
-    (void)sibling_find(NAME, folders, X_OK, a->program); /* if not found, the installed path stays */
+    archiver_locate(a->program);
 }
 
 /* ---- Its status ---------------------------------------------------------------------------- */
@@ -525,11 +531,9 @@ static void add_notes(const struct archiver *a, struct archive_status *s)
                  "lists all gaps",
                  a->gap);
     }
-    if (a->orphan[0] != '\0') {
-        snprintf(s->notes[s->n_notes++], sizeof *s->notes,
-                 "it keeps %s, which the cluster lacks although no drop is known; 'flotilla history --from URL' "
-                 "lists all such databases, and 'flotilla restore' brings them back",
-                 a->orphan);
+    s->is_ahead = a->ahead[0] != '\0';
+    if (s->is_ahead) {
+        memcpy(s->notes[s->n_notes++], a->ahead, sizeof a->ahead);
     }
     if (a->n_losses > 0 && uptime_us() - a->lost_us < LOSS_SHOWN_US) {
         snprintf(s->notes[s->n_notes++], sizeof *s->notes,

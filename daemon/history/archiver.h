@@ -41,10 +41,11 @@ struct archiver
     char others[80];            /* the ids of other clusters in the archive */
     char lost[DB_NAME_MAX + 1]; /* whose files were last found missing */
     char gap[DB_NAME_MAX + 1];  /* the database with the archive's newest gap, or empty */
-    char orphan[DB_NAME_MAX + 1]; /* a database that only the archive has, or empty */
+    char ahead[STATUS_ERROR_BYTES]; /* a note on commits that only the archive has, or empty */
     uint64_t n_losses;
 };
 
+void archiver_locate(char program[PATH_MAX]);
 void archiver_init(struct archiver *a, struct history *h);
 void archiver_tick(struct archiver *a);
 

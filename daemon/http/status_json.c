@@ -520,14 +520,14 @@ static json_t *archive_json(const struct archive_status *a)
     for (unsigned i = 0; i < a->n_notes; i++) {
         append(&notes, text(a->notes[i]));
     }
-    return json_pack("{s:o, s:o, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:b}", "url", text(a->url), "keep_ms",
+    return json_pack("{s:o, s:o, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:b, s:b}", "url", text(a->url), "keep_ms",
                      number((uint64_t)a->keep_us / 1000), "sender", a->is_sender, "behind_ms",
                      a->is_sender || behind_ms > 0 ? number(behind_ms) : json_null(), "complete_until",
                      time_text(a->sent_us / 1000), "error", text_or_null(a->error), "problem",
                      text_or_null(status_archive_problem(a, problem)), "interval_ms",
                      number((uint64_t)a->interval_us / 1000), "cluster",
                      a->cluster != 0 ? json_sprintf("%016" PRIx64, a->cluster) : json_null(),
-                     "losses", number(a->n_losses), "notes", notes, "checked", a->is_checked);
+                     "losses", number(a->n_losses), "notes", notes, "checked", a->is_checked, "ahead", a->is_ahead);
 }
 
 static void add_command(void *list, const char *label, const char *command)

@@ -289,6 +289,7 @@ struct archive_status
     uint64_t n_losses;
     bool is_checked;   /* this node has tried the archive since its settings changed, or has no vote */
     bool is_sender;    /* else the rest is empty, unless nobody sends */
+    bool is_ahead;     /* it has commits that the cluster has lost; a note names them */
     uint64_t cluster;  /* its id there */
     int64_t behind_us; /* the age of the oldest transaction that it may lack */
     int64_t sent_us;   /* it has all from before; 0: not known yet */

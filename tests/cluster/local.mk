@@ -92,6 +92,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_singleton_traffic.py \
     tests/cluster/test_verdict.py \
     tests/cluster/test_recover.py \
+    tests/cluster/test_recover_archive.py \
     tests/cluster/test_integrity.py \
     tests/cluster/test_replaced_run.py \
     tests/cluster/test_leave.py \
