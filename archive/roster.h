@@ -35,6 +35,7 @@ struct roster
     bool is_complete; /* each database of the cluster has a line */
     uint64_t n_lines;
     int64_t keep_us;
+    int64_t until_us; /* a cluster that still sends replaces the roster before this time; 0: not known */
     struct aging aging; /* by which files expire. A new leader may have missed the entries that set it back */
 
     /* Of the dropped databases that have expired: the newest life, and the latest drop. */

@@ -593,7 +593,6 @@ static void tell_names(int64_t now_at)
 /* The first report also ends the error with which the last process has ended. */
 static void tell(int64_t complete_at, const char *error)
 {
-    static int64_t said_at;
     static bool said_error = true;
     char time[24];
 
@@ -601,8 +600,8 @@ static void tell(int64_t complete_at, const char *error)
         said_error = error != NULL;
         say("error", error != NULL ? error : "");
     }
-    if (complete_at > said_at) {
-        said_at = complete_at;
+    if (complete_at > all.sent_at) {
+        all.sent_at = complete_at;
         snprintf(time, sizeof time, "%" PRId64, complete_at);
         say("sent", time);
     }

@@ -70,6 +70,7 @@ extern struct tasks
     struct buf ready[WORKS]; /* pointers to tasks; the last one is next */
     unsigned n_busy, n_awake;
     int64_t mark_at, aging_us; /* the daemon's last mark */
+    int64_t sent_at;           /* the archive has all that was committed before; 0: not known yet */
     int64_t suspect_at;        /* files were lost: lines that were listed before are listed again */
     bool is_called;            /* the daemon has named all databases */
     bool has_old_members;      /* of the cluster: they may run 0.5.0 */

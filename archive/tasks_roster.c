@@ -15,6 +15,7 @@
 #define US_PER_BYTE 1        /* between two writes, so that a long roster takes 1 MB/s at most */
 #define TXID_US_PER_BYTE 100 /* the same, if only txids have changed */
 #define SAVE_AGING_US (3600 * SECOND_US)
+#define RENEW_US (60 * SECOND_US + written_bytes * TXID_US_PER_BYTE) /* of an idle cluster's roster */
 
 static struct store store;
 static int64_t written_at, written_bytes;
@@ -55,6 +56,15 @@ static bool print_lines(FILE *f)
     return true;
 }
 
+/* By then, a cluster that goes on sending has replaced the roster. It never goes back, so that a clock that is
+ * behind for a while hides no moments. */
+static int64_t next_until_us(void)
+{
+    int64_t until_us = wall_us() - (uptime_us() - all.sent_at) + 2 * RENEW_US + all.interval_us;
+
+    return all.sent_at > 0 && until_us > all.roster.until_us ? until_us : all.roster.until_us;
+}
+
 static int write_roster(void)
 {
     struct store_key key = roster_key(all.writer);
@@ -67,6 +77,7 @@ static int write_roster(void)
     all.unlisted_at = NEVER;
     all.has_new_txids = all.doubts_keys = false;
     all.roster.serial++;
+    all.roster.until_us = next_until_us();
     print_lines(NULL);
     if (f != NULL && roster_print(f, &all.roster) && print_lines(f) && fflush(f) == 0) {
         written_bytes = ftell(f);
@@ -102,8 +113,9 @@ static bool is_write_due(int64_t now_at)
     if (all.doubts_keys && age_us >= check_every_us() / 2 + written_bytes * US_PER_BYTE) {
         return true;
     }
-    return all.has_new_txids && age_us >= CHECKS_TO_A_LISTING * check_every_us() &&
-           age_us >= written_bytes * TXID_US_PER_BYTE;
+    return next_until_us() - all.roster.until_us >= RENEW_US ||
+           (all.has_new_txids && age_us >= CHECKS_TO_A_LISTING * check_every_us() &&
+            age_us >= written_bytes * TXID_US_PER_BYTE);
 }
 
 /* The next archiver loses the time since the last write, and keeps files so much longer. */

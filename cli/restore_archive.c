@@ -165,6 +165,25 @@ static void tell_of_earlier(const struct archived_line *earlier, const struct in
     free(folder);
 }
 
+/* After its last file, a database was either idle or no longer archived. Only a roster tells which. */
+static bool reaches(const struct run *run, const struct inventory *inv)
+{
+    const struct archive_reader *r = &run->reader;
+    char time[MOMENT_TIME_BYTES];
+    int64_t until_us = 0;
+
+    for (const struct archived_cluster *c = r->clusters; c < r->clusters + r->n_clusters; c++) {
+        until_us = c->counts && c->roster.until_us > until_us ? c->roster.until_us : until_us;
+    }
+    if (run->wanted.by_txid || wants_last(run) || until_us == 0 || inv->label.state != LINE_OPEN ||
+        run->wanted.time_us <= until_us || run->wanted.time_us <= inv->to.time_us) {
+        return true;
+    }
+    complain("the archive may lack commits up to that time: its cluster had stopped sending by %s. Without --at, "
+             "you get the last state that it has", moment_time(until_us, time));
+    return false;
+}
+
 /* Before its download. */
 static bool is_restored(struct run *run, const struct inventory *inv)
 {
@@ -206,7 +225,9 @@ static void plan(struct run *run, const struct archived_line *lines, size_t n)
     for (const struct archived_line *l = lines; l < c.line; l++) {
         tell_of_earlier(l, inv);
     }
-    if (!is_restored(run, inv)) {
+    if (!reaches(run, inv)) {
+        fail(run, lines->db, CLI_REFUSED);
+    } else if (!is_restored(run, inv)) {
         run->items[run->n_items++].choice = c;
     }
 }

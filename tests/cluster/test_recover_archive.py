@@ -7,7 +7,7 @@ import shutil
 import subprocess
 
 import harness
-from backups import PATIENCE_S, BackupTest, flotilla, true_time, words_in
+from backups import HOUR, PATIENCE_S, BackupTest, flotilla, true_time, words_in
 from harness import wait_for
 
 LATE = "it's late.db"
@@ -142,6 +142,20 @@ class TestSurvivor(SurvivorTest):
 
 
 class TestEnd(BackupTest):
+
+    def test_a_time_long_after_the_cluster_has_stopped_sending_is_refused(self):
+        site = self.site(archives=False, archive_interval="200ms")
+        site.shift_clock(site[1], -HOUR)
+        site.run("config", "set", "archive", self.place.url)
+        wait_for("the archive", site.archive, PATIENCE_S)
+        site.make("app", "one")
+        site.wait_sent()
+        when = true_time()
+        wait_for("the refusal", lambda: self.fetch("app", "--at", when, code=None).returncode, PATIENCE_S)
+        self.assertIn("stopped sending", self.fetch("app", "--at", when, code=1).said)
+        self.assertEqual(self.archived("app"), ["one"])
+        site.shift_clock(site[1], 0)  # as if it had been idle for an hour
+        wait_for("that time", lambda: self.fetch("app", "--at", when, code=None).returncode == 0, PATIENCE_S)
 
     def test_a_file_that_is_cut_or_missing_never_gives_an_older_state(self):
         site = self.site()
