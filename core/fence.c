@@ -236,6 +236,18 @@ bool fence_client_writes(const struct fence *f)
            grant != 0 && fcntl(f->fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
 }
 
+bool fence_client_writes_at(const char *path)
+{
+    alignas(struct baton) uint8_t page[FILE_BYTES];
+    struct fence f = {open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC), (void *)(page + BATON_AT)};
+    bool writes = f.fd >= 0 && read_at(f.fd, page, sizeof page, 0) == FLO_OK && fence_client_writes(&f);
+
+    if (f.fd >= 0) {
+        close(f.fd);
+    }
+    return writes;
+}
+
 int fence_set(struct fence *f, uint64_t grant)
 {
     uint8_t raw[8];

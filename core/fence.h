@@ -116,6 +116,7 @@ bool fence_fold_is_promised(const struct fence *f);
 
 /* Is a client of this node in a write transaction? False when in doubt. */
 bool fence_client_writes(const struct fence *f);
+bool fence_client_writes_at(const char *path); /* needs only the right to read the file */
 
 /* The grant number. Only the holder of the lock calls fence_set. */
 int fence_set(struct fence *f, uint64_t grant);

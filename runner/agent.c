@@ -12,13 +12,17 @@
 #include "cli/cli.h"
 #include "cli/import.h"
 #include "cli/process.h"
+#include "core/fence.h"
 #include "core/newfile.h"
 #include "core/permit.h"
 #include "core/process_state.h"
+#include "core/wal.h"
 #include "ext/run.h"
 #include "runner/run.h"
 
 #define READERS_MS 500 /* for old snapshots to end, before a file is read */
+#define LOCKED_READERS_MS 2000 /* the same, where the read would fail */
+#define POLL_MS 10
 
 struct file_op agent_op;
 bool agent_has_changed;
@@ -28,7 +32,7 @@ int agent_refuse(int error, const char *path, const char *why)
     static const char *const verbs[] = {
         [FILE_UNLINK] = "delete", [FILE_RMDIR] = "delete",      [FILE_RENAME] = "rename",
         [FILE_LINK] = "link",     [FILE_TRUNCATE] = "truncate", [FILE_OPEN] = "overwrite",
-        [FILE_READ] = "checkpoint"};
+        [FILE_READ] = "read"};
 
     if (strcmp(path, agent_op.from) == 0) {
         complain("cannot %s %s: %s", verbs[agent_op.verb], path, why);
@@ -157,14 +161,15 @@ static int link_file(const struct file_op *op)
 
 /* True if the file has all commits. Short reads end by themselves. But a writer keeps its snapshot while
  * it waits for the lock, which the caller may hold in order to copy the file. */
-static bool copy_wal(sqlite3 *db, const char *path)
+static bool copy_wal(sqlite3 *db, const char *path, int wait_ms)
 {
     int n_frames = 0, n_copied = 0;
     int rc = sqlite3_wal_checkpoint_v2(db, "main", SQLITE_CHECKPOINT_PASSIVE, &n_frames, &n_copied);
     int n_wanted = n_frames; /* later commits may never cease */
-    int64_t deadline = run_now() + READERS_MS;
+    int64_t deadline = run_now() + wait_ms;
 
-    for (int ms = 2; rc == SQLITE_OK && n_copied < n_frames && n_copied < n_wanted && run_now() < deadline; ms *= 2) {
+    for (int ms = 2; rc == SQLITE_OK && n_copied < n_frames && n_copied < n_wanted && run_now() < deadline;
+         ms = ms < 128 ? 2 * ms : ms) {
         place_send_writers_back(path);
         sleep_ms(ms);
         rc = sqlite3_wal_checkpoint_v2(db, "main", SQLITE_CHECKPOINT_PASSIVE, &n_frames, &n_copied);
@@ -172,18 +177,37 @@ static bool copy_wal(sqlite3 *db, const char *path)
     return rc == SQLITE_OK && n_copied >= n_frames;
 }
 
+/* If a client of this node holds the write lock and the file lacks commits, the WAL's last frame; else 0. Call it only while this
+ * process has no connection, whose locks the close would drop. */
+static uint32_t frames_behind_lock(const char *path)
+{
+    uint32_t index[WAL_REGION_BYTES / sizeof(uint32_t)];
+    struct wal_index_hdr h;
+    char *fence = format("%s-fence", path), *shm = format("%s-shm", path);
+    int fd = fence_client_writes_at(fence) ? open(shm, O_RDONLY | O_NONBLOCK | O_CLOEXEC) : -1;
+    bool is_behind = fd >= 0 && pread(fd, index, sizeof index, 0) == sizeof index && wal_index_read(index, &h) &&
+                     wal_index_backfill(index) < h.mx_frame;
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    free(fence);
+    free(shm);
+    return is_behind ? h.mx_frame : 0;
+}
+
 /* Programs that never chose WAL mode copy the file without closing their connections. And a node
  * whose daemon is down or drained falls behind, so gzip would pack an old state and then delete the
- * current one. The read goes on in any case: it may only be a look at the header. */
-static int complete_file(const char *path)
+ * current one. False: the file may lack commits that are in its WAL. */
+static bool complete_file(const char *path, int wait_ms)
 {
     struct stat before, after;
     sqlite3 *db = NULL;
     uint32_t version;
-    bool is_current;
+    bool is_current, is_complete;
 
     if (stat(path, &before) != 0) {
-        return FILE_OP_GO_ON;
+        return true;
     }
     is_current = sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, NULL) == SQLITE_OK &&
                  sqlite3_busy_timeout(db, AGENT_CATCH_UP_MS) == SQLITE_OK &&
@@ -193,17 +217,42 @@ static int complete_file(const char *path)
         complain("%s is read as a file, but may lack the latest commits, because this node cannot "
                  "get up to date: see 'flotilla status'", path);
     }
-    if (sqlite3_exec(db, "PRAGMA flotilla_read = local", NULL, NULL, NULL) != SQLITE_OK ||
-        !query_number(db, "PRAGMA schema_version", &version) || !copy_wal(db, path)) {
-        complain("%s is read as a file, but its latest commits may be only in its WAL: to copy a "
-                 "database that is in use, run 'flotilla backup'", path);
-    } else if (stat(path, &after) == 0 && after.st_size != before.st_size) {
+    is_complete = sqlite3_exec(db, "PRAGMA flotilla_read = local", NULL, NULL, NULL) == SQLITE_OK &&
+                  query_number(db, "PRAGMA schema_version", &version) && copy_wal(db, path, wait_ms);
+    if (is_complete && stat(path, &after) == 0 && after.st_size != before.st_size) {
         complain("%s is read as a file, and a checkpoint has just changed its size. A program that "
                  "read the size first %s: repeat the copy, or run 'flotilla backup'", path,
                  after.st_size < before.st_size ? "finds the file too short"
                  : "copies too little if this node was behind, or if it is pax or uses Node.js");
     }
     sqlite3_close(db);
+    return is_complete;
+}
+
+/* A program that holds the write lock and commits nothing expects a complete file. Any other read goes on: it may
+ * only be a look at the header, and in plain SQLite it could miss commits, too. */
+static int read_file(const char *path, bool only_if_locked)
+{
+    uint32_t behind = frames_behind_lock(path);
+    int wait_ms = behind != 0 ? LOCKED_READERS_MS : READERS_MS;
+    int64_t deadline = run_now() + wait_ms;
+    bool may_write = access(path, W_OK) == 0;
+
+    if ((behind == 0 && (only_if_locked || !may_write)) || (may_write && complete_file(path, wait_ms))) {
+        return FILE_OP_GO_ON;
+    }
+    for (; behind != 0 && frames_behind_lock(path) == behind; sleep_ms(POLL_MS)) {
+        if (run_now() >= deadline) {
+            return agent_refuse(EBUSY, path, may_write
+                ? "its latest commits are only in its WAL, because a reader has an older snapshot: end that "
+                  "transaction, or run 'flotilla backup'"
+                : "its latest commits are only in its WAL, and this user may not checkpoint it: run 'flotilla backup'");
+        }
+    }
+    if (may_write && !only_if_locked) {
+        complain("%s is read as a file, but its latest commits may be only in its WAL: to copy a "
+                 "database that is in use, run 'flotilla backup'", path);
+    }
     return FILE_OP_GO_ON;
 }
 
@@ -219,7 +268,7 @@ static int apply(const struct file_op *op)
         case FILE_LINK:
             return link_file(op);
         case FILE_READ:
-            return complete_file(op->from);
+            return read_file(op->from, op->flags == FILE_READ_IF_LOCKED);
         case FILE_TRUNCATE:
         case FILE_OPEN:
             if (op->length == 0) {

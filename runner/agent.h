@@ -6,7 +6,8 @@
  *   truncate   the same, and make an empty file
  *   rename     take the write lock, commit the content under the new name as one transaction, drop
  *              the old name (agent_move.c)
- *   read       bring the replica up to date, and have the WAL copied into the file
+ *   read       bring the replica up to date, and have the WAL copied into the file. EBUSY if it still
+ *              lacks commits under a write lock
  *
  * The drop uses the same lock, so no commit falls between the copy and the drop. A crash in a rename
  * can leave both names, never neither.

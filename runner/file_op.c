@@ -232,7 +232,7 @@ static bool concerns_database(const struct file_op *op, const struct stat *from)
             return is_ours && from->st_size != op->length &&
                    (op->length == 0 || op->from_is != IS_CANDIDATE);
         case FILE_READ:
-            return op->from_is == IS_REPLICA && access(op->from, W_OK) == 0;
+            return op->from_is == IS_REPLICA;
         case FILE_OPEN:
             if ((op->flags & O_EXCL) != 0) { /* after EEXIST, tar deletes it and tries again */
                 return op->from_is == IS_SIDE_FILE;

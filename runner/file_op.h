@@ -20,6 +20,9 @@
 #define FILE_OP_READ_ONLY 201 /* open the file with file_op_read_only() */
 #define FILE_OP_IN_DOUBT 202  /* it failed, but may have changed a database: file_op_kill_caller() */
 
+/* The flags of FILE_READ: do nothing unless the file lacks commits under a write lock. */
+#define FILE_READ_IF_LOCKED 1
+
 /* An extended attribute of folders from which the agent has removed a database. */
 #define FILE_OP_EMPTIED "user.flotilla.emptied"
 

@@ -17,6 +17,7 @@
 #include "runner/written.h"
 
 #define DEV_NULL makedev(1, 3)
+#define SOURCES_MAX 128 /* descriptors that are looked at when a file is made */
 
 /* Which argument is what, counted from 1; 0: the call has none. */
 static const struct signature
@@ -212,6 +213,30 @@ static int64_t open_read_only(struct call *c, const struct decoded *d)
     return call_give_file(c, d->op.from, file_op_read_only(d->op.flags), 0, AT_LOWEST);
 }
 
+/* The filter does not stop opens for reading, and a static program has no preload_files.c. But a copier opens its
+ * source, which takes the lowest free descriptor, and then makes its target. SQLite's opens have O_NOFOLLOW.
+ * False: it has opened a replica that must not be read. */
+static bool serve_sources(struct call *c, const char *command)
+{
+    struct file_op op = {.verb = FILE_READ, .pid = (pid_t)c->n.pid, .flags = FILE_READ_IF_LOCKED};
+    char info[32];
+    struct stat st;
+
+    for (int fd = 0; fd < SOURCES_MAX; fd++) {
+        snprintf(op.from, sizeof op.from, "/proc/%u/fd/%d", c->n.pid, fd);
+        snprintf(info, sizeof info, "fdinfo/%d", fd);
+        if (db_stat(op.from, &st) != 0) {
+            break;
+        }
+        if (S_ISREG(st.st_mode) && st.st_size > 0 && st.st_size % PAGE_SIZE_LEAST == 0 && file_op_matters(&op) &&
+            (call_number(c, info, "flags:") & (O_NOFOLLOW | O_PATH | O_DSYNC)) == 0 &&
+            call_number(c, info, "pos:") == 0 && apply(c, &op, command) == EBUSY) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static bool is_file_op(struct decoded *d)
 {
     return (d->op.verb != FILE_OPEN || file_op_may_overwrite(d->op.flags)) && file_op_matters(&d->op) &&
@@ -252,6 +277,10 @@ int64_t paths_serve(struct call *c, const char *command)
 
     if (s == NULL || !decode(c, s, &d)) {
         return GO_ON;
+    }
+    if (d.op.verb == FILE_OPEN && (d.op.flags & (O_TRUNC | O_EXCL)) != 0 && file_op_may_overwrite(d.op.flags) &&
+        !serve_sources(c, command)) {
+        return -EBUSY;
     }
     written_note(&d.op);
     if (!is_file_op(&d)) {

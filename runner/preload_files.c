@@ -149,15 +149,19 @@ static bool opens_to_read(int flags)
     return (flags & (O_ACCMODE | O_PATH | O_DIRECTORY)) == O_RDONLY && flags != (O_NOFOLLOW | O_CLOEXEC);
 }
 
-/* Checkpoints a replica that was just opened. One fstat() rules out most other files. */
-static void serve_read(int fd, int dir, const char *name, int flags)
+/* Checkpoints a replica before it is opened. False, with errno: it must not be read. A descriptor could not be
+ * taken back, since closing it would drop the process's locks. One stat() rules out most other files. */
+static bool serve_read(int dir, const char *name, int flags)
 {
+    int errno_before = errno;
     struct stat st;
+    bool is_refused = command[0] != '\0' && name != NULL && opens_to_read(flags) &&
+                      fstatat(dir, name, &st, AT_EMPTY_PATH) == 0 && S_ISREG(st.st_mode) && st.st_size > 0 &&
+                      st.st_size % PAGE_SIZE_LEAST == 0 && db_side_file(name) == 0 &&
+                      serve_now(&(struct request){FILE_READ, dir, .name = name}) == EBUSY;
 
-    if (fd >= 0 && command[0] != '\0' && opens_to_read(flags) && db_side_file(name) == 0 &&
-        fstat(fd, &st) == 0 && S_ISREG(st.st_mode) && st.st_size > 0 && st.st_size % PAGE_SIZE_LEAST == 0) {
-        (void)serve_now(&(struct request){FILE_READ, dir, .name = name});
-    }
+    errno = is_refused ? EBUSY : errno_before;
+    return !is_refused;
 }
 
 /* Opening a pipe or a terminal waits, and programs do interrupt that. */
@@ -178,10 +182,12 @@ static int open_file(int dir, const char *name, int flags, mode_t mode)
     } else if (rc != FILE_OP_GO_ON) {
         return result_of(rc);
     }
+    if (!serve_read(dir, name, flags)) {
+        return -1;
+    }
     do {
         fd = real_openat()(dir, name, flags, mode);
     } while (fd < 0 && is_to_repeat(dir, name));
-    serve_read(fd, dir, name, flags);
     return fd;
 }
 
@@ -240,6 +246,9 @@ static const char *serve_stream(const char *name, const char *mode)
     flags |= (mode[0] == 'w' ? O_TRUNC : 0) | (mode[0] == 'a' ? O_APPEND : 0) |
              (strchr(mode, 'x') != NULL ? O_EXCL : 0);
     rc = serve_open(AT_FDCWD, name, flags);
+    if ((flags & (O_WRONLY | O_TRUNC)) == 0 && !is_sqlite_shell() && !serve_read(AT_FDCWD, name, O_RDONLY)) {
+        return NULL;
+    }
     if (rc == FILE_OP_READ_ONLY) {
         return "re";
     }
@@ -253,21 +262,25 @@ FILE *fopen(const char *name, const char *mode)
     mode = serve_stream(name, mode);
     while (mode != NULL && (f = real_fopen()(name, mode)) == NULL && is_to_repeat(AT_FDCWD, name)) {
     }
-    if (f != NULL && (mode[0] == 'r' || strchr(mode, '+') != NULL) && !is_sqlite_shell()) {
-        serve_read(fileno(f), AT_FDCWD, name, O_RDONLY);
-    }
     return f;
 }
 ALSO_64(fopen);
 
-/* The sqlite3 shell's fopen() causes no checkpoint. But readfile() and -A seek to the end before they read. */
+/* The sqlite3 shell's fopen() causes no checkpoint. But readfile() and -A seek to the end before they read.
+ * They ignore its result, so after a refusal the stream gets a descriptor that cannot be read. */
 int fseek(FILE *f, long offset, int whence)
 {
     if (offset == 0 && whence == SEEK_END && is_sqlite_shell()) {
         char name[32];
 
         snprintf(name, sizeof name, "/proc/self/fd/%d", fileno(f));
-        serve_read(fileno(f), AT_FDCWD, name, O_RDONLY);
+        if (!serve_read(AT_FDCWD, name, O_RDONLY)) {
+            int unreadable = real_openat()(AT_FDCWD, name, O_PATH | O_CLOEXEC);
+
+            dup3(unreadable, fileno(f), O_CLOEXEC);
+            close(unreadable);
+            return result_of(EBUSY);
+        }
     }
     return real_fseek()(f, offset, whence);
 }

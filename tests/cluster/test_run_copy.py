@@ -1,9 +1,12 @@
 #!/usr/bin/python3
-"""BEGIN IMMEDIATE, copy the file, COMMIT: under `flotilla run` the copy has every commit (doc/files.md)."""
+"""BEGIN IMMEDIATE, copy the file, COMMIT: under `flotilla run` the copy has every commit, or fails (doc/files.md)."""
 import contextlib
 import itertools
+import os
+import shutil
 import sqlite3
 import subprocess
+import unittest
 
 import harness
 from running import SHARED, STATIC, Programs
@@ -31,11 +34,11 @@ class TestCopyUnderLock(Programs, harness.ClusterTest):
         self.make_table()
         self.path, self.copy = self.cluster[1].db(self.database), self.cluster.base / "copy"
 
-    def under_run(self, *command, way=()):
+    def under_run(self, *command, way=(), fails=False):
         done = subprocess.run([harness.CLI, "run", *way, "--", *command], text=True, capture_output=True,
                               env=harness.child_environment(sanitized_extension=BACKUP in command or "sqlite3" in command),
                               timeout=60 * harness.SLOWNESS)
-        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertEqual(done.returncode != 0, fails, done.stderr)
         return done.stderr
 
     def cp(self):
@@ -106,11 +109,35 @@ class TestCopyUnderLock(Programs, harness.ClusterTest):
             holder.do("COMMIT")
             holder = self.next_writer(waiting)
 
-    def test_an_older_reader_causes_a_warning(self):
+    def test_by_a_program_without_the_preloaded_library(self):
+        p = self.program(1, SHARED)
+        p.do(f"BEGIN IMMEDIATE; {INSERT}; COMMIT; BEGIN IMMEDIATE")
+        self.assert_copied(self.under_run("env", "-i", shutil.which("cp"), self.path, self.copy), 1)
+
+    @unittest.skipUnless(os.geteuid() == 0, "takes root")
+    def test_for_a_user_who_may_only_read_it_fails(self):
+        """Root obeys a file's mode without its capabilities."""
         reader, p = self.program(1, SHARED), self.program(1, SHARED)
         reader.do("BEGIN; SELECT * FROM t")
         p.do(f"{INSERT}; BEGIN IMMEDIATE")
-        self.assertIn(WARNING, self.cp())
+        self.path.chmod(0o440)
+        said = self.under_run("setpriv", "--bounding-set=-dac_override", "--inh-caps=-all", "cp", self.path, self.copy,
+                              fails=True)
+        self.assertIn("this user may not checkpoint it", said)
+
+    def test_beside_an_older_reader_it_fails(self):
+        reader, p = self.program(1, SHARED), self.program(1, STATIC)
+        reader.do("BEGIN; SELECT * FROM t")
+        p.do(INSERT)
+        self.assertIn(WARNING, self.cp())  # without the lock, it may be a look at the header
+        self.copy.unlink()
+        p.do("BEGIN IMMEDIATE")
+        for copier in (["cp", self.path, self.copy], ["env", "-i", shutil.which("cp"), self.path, self.copy],
+                       ["sha256sum", self.path],
+                       ["sqlite3", ":memory:", f"SELECT writefile('{self.copy}', readfile('{self.path}'))"]):
+            with self.subTest(copier[0]):
+                self.assertIn("a reader has an older snapshot", self.under_run(*copier, fails=True))
+                self.assertFalse(self.copy.exists())
         self.assertEqual(reader.do("SELECT * FROM t; COMMIT"), [])
         self.assert_copied(self.cp(), 1)
 
