@@ -13,6 +13,7 @@
 #include "cli/backup_mode.h"
 #include "cli/check.h"
 #include "cli/databases.h"
+#include "core/db_place.h"
 #include "core/error.h"
 #include "core/fileio.h"
 #include "core/moment.h"
@@ -34,10 +35,52 @@ static bool there(const char *path, const char *suffix)
     return yes;
 }
 
+bool backup_copy_check_place(const char *path)
+{
+    char *known = format("%s", path), *real, *inside;
+    const char *below;
+
+    while ((real = realpath(known, nullptr)) == nullptr && strcmp(known, ".") != 0 && strcmp(known, "/") != 0) {
+        char *above = directory_of(known);
+
+        free(known);
+        known = above;
+    }
+    inside = format("%s/", real != nullptr ? real : "");
+    below = db_below_node(inside);
+    if (below != nullptr) {
+        complain("%.*s is a node's directory, where a backup would become a replicated database: choose a place "
+                 "outside it", (int)(below - inside - 1), inside);
+    }
+    free(inside);
+    free(real);
+    free(known);
+    return below == nullptr;
+}
+
+/* A link to a plain file is itself replaced. But /dev/stdout is such a link, too, while the output is redirected. */
+static bool is_replaceable(const char *path)
+{
+    struct stat name, file, stream;
+    bool yes = lstat(path, &name) == 0 && stat(path, &file) == 0 && S_ISREG(file.st_mode);
+
+    for (int fd = STDIN_FILENO; yes && S_ISLNK(name.st_mode) && fd <= STDERR_FILENO; fd++) {
+        yes = fstat(fd, &stream) != 0 || stream.st_dev != file.st_dev || stream.st_ino != file.st_ino;
+    }
+    return yes;
+}
+
 int backup_copy_check_free(const struct copy *c, bool force)
 {
+    if (!backup_copy_check_place(c->partial != NULL ? c->path : "/proc/self/fd/1")) {
+        return CLI_REFUSED;
+    }
     if (c->partial == NULL) {
         return CLI_OK;
+    }
+    if (there(c->path, "") && !is_replaceable(c->path)) {
+        complain("%s exists, and is not a plain file: name a file, or - for standard output", c->path);
+        return CLI_REFUSED;
     }
     if (there(c->path, "-wal") || there(c->path, "-journal")) {
         return CLI_REFUSED;
@@ -210,13 +253,13 @@ static int judge(struct copy *c, CURLcode rc)
                : rc == CURLE_OPERATION_TIMEDOUT ? CLI_TIMEOUT
                                                 : CLI_REFUSED;
     }
-    if (c->code == 404 && c->may_be_gone) {
-        return CLI_REFUSED;
-    }
     if (c->code != 200) {
         answer = json_loads(c->refusal, JSON_REJECT_DUPLICATES, NULL);
-        complain("%s refused (HTTP %ld): %s", c->http, c->code,
-                 json_text(answer, "error.message", "no reason given"));
+        c->is_gone = c->may_be_gone && strcmp(json_text(answer, "error.code", ""), "not_found") == 0;
+        if (!c->is_gone) {
+            complain("%s refused (HTTP %ld): %s", c->http, c->code,
+                     json_text(answer, "error.message", "no reason given"));
+        }
         json_decref(answer);
         return CLI_REFUSED;
     }

@@ -41,7 +41,8 @@ struct copy
     size_t refusal_n;
     char error[FETCH_ERROR_BYTES];
     int write_errno;
-    bool may_be_gone; /* then it is no complaint if the node answers 404 */
+    bool may_be_gone; /* then it is no complaint if the node knows no such database, */
+    bool is_gone;     /* but this is set */
     CURL *curl;
     struct progress progress;
 };
@@ -49,6 +50,9 @@ struct copy
 /* path: "-" is standard output. db, http and replica are to be set before backup_copy. */
 void backup_copy_init(struct copy *c, const char *path, unsigned stall_s);
 void backup_copy_close(struct copy *c);
+
+/* A node would adopt a copy in its directory. False after a complaint if path, which need not exist, leads there. */
+bool backup_copy_check_place(const char *path);
 
 /* May FILE be made? CLI_OK, or CLI_REFUSED after a complaint. */
 int backup_copy_check_free(const struct copy *c, bool force);

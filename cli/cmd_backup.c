@@ -17,6 +17,7 @@
 #include "core/dirfile.h"
 
 #define STALL_S 30
+#define PASSES_MAX 5
 
 static const char usage[] =
     "usage: flotilla backup DB FILE|- [--dir D | --nodes HOST:PORT,…] [--node N]\n"
@@ -38,7 +39,7 @@ static const char usage[] =
     "\n"
     "Exit code 0 if FILE is complete, 1 if refused or failed, 3 if no node\n"
     "answers, 4 if the transfer stalled, or if FILE was made but may lack the\n"
-    "latest commits.\n";
+    "latest commits, or FOLDER some databases.\n";
 
 /* The nodes, and what they have said. */
 struct nodes
@@ -212,60 +213,134 @@ static int copy_one(const struct nodes *n, const struct args *a, unsigned stall_
 
 /* ---- All ----------------------------------------------------------------- */
 
+/* A rename is a new name and a drop, and may come at any time. So the databases are listed again after each pass.
+ * The next one copies those that are new; and, if one has vanished, those that have changed, since it may have
+ * replaced any of them. */
 struct all
 {
     json_t *copies, *failed; /* owned; what was copied, and the names of the others */
+    json_t *tried;           /* owned; by name, its item of copies, or null if it has failed */
+    json_t *written;         /* owned; by file_id(), the database in each file that this run has made */
     uint64_t bytes;
+    bool has_vanished, is_unconfirmed; /* a database in this pass; a list */
     int rc;
 };
 
-/* One that has been dropped since it was listed is no failure. */
+static const char *file_id(const char *path, char id[static 40])
+{
+    struct stat st = {};
+
+    (void)lstat(path, &st);
+    snprintf(id, 40, "%llx:%llx", (unsigned long long)st.st_dev, (unsigned long long)st.st_ino);
+    return id;
+}
+
+static void note_copy(struct all *all, const struct copy *c)
+{
+    json_t *earlier = json_object_get(all->tried, c->db), *copy = copy_json(c);
+    char id[40];
+
+    all->bytes += c->n - (uint64_t)json_number(earlier, "size_bytes", 0);
+    all->rc = all->rc == CLI_OK && c->may_be_old ? CLI_TIMEOUT : all->rc;
+    json_object_set_new(all->written, file_id(c->path, id), json_string(c->db));
+    if (earlier != NULL) {
+        json_object_update_new(earlier, copy);
+    } else {
+        json_object_set(all->tried, c->db, copy);
+        json_array_append_new(all->copies, copy);
+    }
+}
+
 static int copy_member(const struct nodes *n, const struct args *a, unsigned stall_s, json_t *d,
                        struct all *all)
 {
-    char key[DB_NAME_MAX + 1], path[DB_PATH_BYTES];
+    char key[DB_NAME_MAX + 1], path[DB_PATH_BYTES], id[40];
+    const char *name = json_text(d, "name", ""), *owner;
+    struct args own = *a;
     struct copy c;
     int rc;
 
     if (!database_key(d, key)) {
-        complain("%s is not a valid database name", json_text(d, "name", "?"));
+        complain("%s is not a valid database name", name);
         return CLI_REFUSED;
     }
     db_path(path, a->words[0], key, "");
-    if (!db_make_folders(a->words[0], key)) {
-        complain("%s: cannot make its folder: %s", path, strerror(errno));
+    owner = json_string_value(json_object_get(all->written, file_id(path, id)));
+    if (owner != NULL && strcmp(owner, name) != 0) {
+        complain("%s is the same file as the copy of %s: choose a disk that tells upper from lower case", path, owner);
         return CLI_REFUSED;
     }
+    own.force = a->force || owner != NULL;
     backup_copy_init(&c, path, stall_s);
     /* FILE.partial may be another database's copy, but no database's name ends in -new. */
     free(c.partial);
     c.partial = format("%s.partial-new", path);
-    c.db = format("%s", json_text(d, "name", ""));
+    c.db = format("%s", name);
     c.may_be_gone = true;
-    rc = backup_copy_check_free(&c, a->force);
-    rc = rc != CLI_OK ? rc : choose_node(&c, n, a);
-    rc = rc != CLI_OK ? rc : backup_copy(&c, a);
-    if (rc == CLI_OK) {
-        json_array_append_new(all->copies, a->json ? copy_json(&c) : json_null());
-        all->bytes += c.n;
-        all->rc = all->rc == CLI_OK && c.may_be_old ? CLI_TIMEOUT : all->rc;
+    rc = backup_copy_check_free(&c, own.force);
+    if (rc == CLI_OK && !db_make_folders(a->words[0], key)) {
+        complain("%s: cannot make its folder: %s", path, strerror(errno));
+        rc = CLI_REFUSED;
     }
-    rc = c.code == 404 ? CLI_OK : rc;
+    rc = rc != CLI_OK ? rc : choose_node(&c, n, a);
+    rc = rc != CLI_OK ? rc : backup_copy(&c, &own);
+    if (rc == CLI_OK) {
+        note_copy(all, &c);
+    } else if (c.is_gone && owner == NULL) {
+        complain("%s was dropped or renamed during the backup, and has no copy under that name", name);
+        all->has_vanished = true;
+    }
     backup_copy_close(&c);
-    return rc;
+    return c.is_gone ? CLI_OK : rc;
 }
 
-static bool is_listed_before(const struct nodes *n, unsigned node, const char *name)
+/* The databases by name: those of the lists that a majority has confirmed, or else all that any node knows. */
+static json_t *list_all(const struct nodes *n, struct all *all)
 {
-    while (node-- > 0) {
-        if (json_database(n->f[node].json, name) != NULL) {
-            return true;
+    json_t *list = must(json_object()), *d;
+    bool has_confirmed = false;
+    size_t k;
+
+    for (unsigned i = 0; i < n->t.n; i++) {
+        bool is_confirmed = n->f[i].code == 200 && databases_fetch(&n->f[i], true);
+
+        if (is_confirmed && !has_confirmed) {
+            has_confirmed = true;
+            json_object_clear(list);
+        }
+        if (is_confirmed || (n->f[i].code != 0 && databases_fetch(&n->f[i], false) && !has_confirmed)) {
+            json_array_foreach(json_at(n->f[i].json, "databases"), k, d) {
+                json_object_set(list, json_text(d, "name", ""), d);
+            }
         }
     }
-    return false;
+    all->is_unconfirmed = !has_confirmed;
+    return list;
 }
 
-static void show_all(const struct all *all, const struct args *a)
+static void copy_pass(const struct nodes *n, const struct args *a, unsigned stall_s, struct all *all)
+{
+    json_t *list = list_all(n, all), *d;
+    bool repeats = all->has_vanished;
+    const char *name;
+
+    all->has_vanished = false;
+    json_object_foreach(list, name, d) {
+        json_t *tried = json_object_get(all->tried, name);
+        bool has_changed = json_is_object(tried) && !json_equal(json_at(tried, "checksum"), json_at(d, "checksum"));
+        int rc = tried == NULL || (repeats && has_changed) ? copy_member(n, a, stall_s, d, all) : CLI_OK;
+
+        if (rc != CLI_OK) {
+            json_object_set_new(all->tried, name, json_null());
+            json_array_append_new(all->failed, json_string(name));
+            all->rc = rc;
+        }
+    }
+    json_decref(list);
+}
+
+/* Returns the exit code. */
+static int show_all(const struct all *all, const struct args *a)
 {
     char *size = format_bytes(all->bytes);
     size_t n = json_array_size(all->copies), n_failed = json_array_size(all->failed);
@@ -275,44 +350,44 @@ static void show_all(const struct all *all, const struct args *a)
     } else {
         say(stdout, "%zu database%s, %s, in %s\n", n, n == 1 ? "" : "s", size, a->words[0]);
     }
+    free(size);
     if (n_failed > 0) {
         complain("the backup is not complete: %zu of %zu failed", n_failed, n + n_failed);
+    } else if (all->is_unconfirmed) {
+        complain("%s: no majority has confirmed which databases there are; see '%s status'. If none can come back, copy "
+                 "a node's files with sqlite3's .backup", n > 0 ? "the backup may lack databases" : "nothing was copied",
+                 cli_program);
+        return n > 0 ? CLI_TIMEOUT : CLI_REFUSED;
+    } else if (all->has_vanished) {
+        complain("the backup is not complete: databases keep vanishing before they are copied; run it again");
+        return CLI_REFUSED;
     }
-    free(size);
+    return all->rc;
 }
 
 static int copy_all(const struct nodes *n, const struct args *a, unsigned stall_s)
 {
-    struct all all = {.rc = check_answers(n)};
+    int rc = backup_copy_check_place(a->words[0]) ? check_answers(n) : CLI_REFUSED;
+    struct all all;
 
-    if (all.rc != CLI_OK || !databases_complete(n->f, n->t.n)) {
-        return all.rc != CLI_OK ? all.rc : CLI_UNREACHABLE;
+    if (rc != CLI_OK) {
+        return rc;
     }
     if (mkdir(a->words[0], 0700) != 0 && errno != EEXIST) {
         complain("%s: %s", a->words[0], strerror(errno));
         return CLI_REFUSED;
     }
-    all.copies = must(json_array());
-    all.failed = must(json_array());
-    for (unsigned i = 0; i < n->t.n; i++) {
-        json_t *list = json_at(n->f[i].json, "databases");
-
-        for (size_t k = 0; k < json_array_size(list); k++) {
-            json_t *d = json_incref(json_array_get(list, k)); /* nobody() may fetch it anew */
-            int rc = is_listed_before(n, i, json_text(d, "name", "")) ? CLI_OK
-                                                                      : copy_member(n, a, stall_s, d, &all);
-
-            if (rc != CLI_OK) {
-                json_array_append(all.failed, json_at(d, "name"));
-                all.rc = rc;
-            }
-            json_decref(d);
-        }
+    all = (struct all){.copies = must(json_array()), .failed = must(json_array()), .tried = must(json_object()),
+                       .written = must(json_object())};
+    for (int pass = 0; pass < (all.has_vanished ? PASSES_MAX : 2) && !all.is_unconfirmed; pass++) {
+        copy_pass(n, a, stall_s, &all);
     }
-    show_all(&all, a);
+    rc = show_all(&all, a);
     json_decref(all.copies);
     json_decref(all.failed);
-    return all.rc;
+    json_decref(all.tried);
+    json_decref(all.written);
+    return rc;
 }
 
 /* ---- The command --------------------------------------------------------- */

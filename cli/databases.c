@@ -98,10 +98,10 @@ static json_t *essentials(json_t *database)
     return less;
 }
 
-/* The answer to GET /_db?QUERY, the caller's; NULL after a complaint. query is freed. */
-static json_t *fetch_page(const char *http, char *query)
+/* The answer to GET /_db?QUERY, the caller's; NULL after a complaint, unless it was to be confirmed. query is freed. */
+static json_t *fetch_page(const char *http, char *query, bool confirmed)
 {
-    char *path = format("/_db?%s", query);
+    char *path = format("/_db?%s&level=%s", query, confirmed ? "linearizable" : "local");
     json_t *page = NULL;
     struct fetch f;
 
@@ -109,9 +109,9 @@ static json_t *fetch_page(const char *http, char *query)
     fetch_all(&f, 1);
     if (f.code == 200 && json_is_array(json_at(f.json, "databases"))) {
         page = json_incref(f.json);
-    } else {
+    } else if (!confirmed) {
         complain("%s does not list its databases: %s", http,
-                 f.code == 0 ? f.error : json_text(f.json, "error.message", "no reason given"));
+                 f.code == 0 ? f.error : json_text(f.json, "error.message", "the answer is not a node's"));
     }
     fetch_close(&f);
     free(path);
@@ -119,15 +119,18 @@ static json_t *fetch_page(const char *http, char *query)
     return page;
 }
 
-static bool complete(const struct fetch *f)
+bool databases_fetch(const struct fetch *f, bool confirmed)
 {
     json_t *all = must(json_array()), *page = NULL;
     char *after = format("%s", "");
+    bool ok = true;
 
-    for (unsigned i = 0; after != NULL && i < PAGES_MAX; i++) {
+    for (unsigned i = 0; ok && after != NULL && i < PAGES_MAX; i++) {
         json_t *list;
 
-        page = fetch_page(f->base, format("after=%s", after));
+        page = fetch_page(f->base, format("after=%s", after), confirmed);
+        /* A node of 0.5.0 ignores the level, and does not say "current". */
+        ok = page != NULL && (!confirmed || json_flag(page, "current") || !json_is_false(json_at(f->json, "ready")));
         list = json_at(page, "databases");
         for (size_t k = 0; k < json_array_size(list); k++) {
             json_array_append_new(all, essentials(json_array_get(list, k)));
@@ -138,8 +141,9 @@ static bool complete(const struct fetch *f)
     }
     free(after);
     sort(all);
-    json_object_set_new(f->json, "databases", all);
-    return page != NULL;
+    ok = ok && json_object_set(f->json, "databases", all) == 0;
+    json_decref(all);
+    return ok;
 }
 
 bool databases_complete(const struct fetch *f, unsigned n)
@@ -147,7 +151,7 @@ bool databases_complete(const struct fetch *f, unsigned n)
     bool ok = true;
 
     for (unsigned i = 0; ok && i < n; i++) {
-        ok = !databases_are_left_out(f[i].json) || complete(&f[i]);
+        ok = !databases_are_left_out(f[i].json) || databases_fetch(&f[i], false);
     }
     return ok;
 }
@@ -155,7 +159,7 @@ bool databases_complete(const struct fetch *f, unsigned n)
 void databases_instead_of_status(struct fetch *f, unsigned n)
 {
     for (unsigned i = 0; i < n; i++) {
-        if (strcmp(json_text(f[i].json, "error.code", ""), "token_limited") == 0 && complete(&f[i])) {
+        if (strcmp(json_text(f[i].json, "error.code", ""), "token_limited") == 0 && databases_fetch(&f[i], false)) {
             json_object_del(f[i].json, "error");
             f[i].code = 200;
         }
@@ -165,7 +169,7 @@ void databases_instead_of_status(struct fetch *f, unsigned n)
 static void refresh(const struct fetch *f, const char *typed)
 {
     char *encoded = url_encode(typed);
-    json_t *page = fetch_page(f->base, format("name=%s", encoded));
+    json_t *page = fetch_page(f->base, format("name=%s", encoded), false);
     json_t *list = json_at(f->json, "databases");
     json_t *found = json_array_get(json_at(page, "databases"), 0);
     const char *name = found != NULL ? name_of(found) : typed;

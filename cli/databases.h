@@ -19,6 +19,9 @@ json_t *json_database(json_t *status, const char *name);
 /* Have each of n answers list all. False after a complaint. */
 bool databases_complete(const struct fetch *f, unsigned n);
 
+/* Fetch one node's whole list anew. confirmed: only if a majority confirms it; else a failure is complained of. */
+bool databases_fetch(const struct fetch *f, bool confirmed);
+
 /* Where a node has refused /status to a limited token, make f a status that has only the node's number
  * and that token's databases. */
 void databases_instead_of_status(struct fetch *f, unsigned n);

@@ -177,8 +177,8 @@ static bool copy_wal(sqlite3 *db, const char *path, int wait_ms)
     return rc == SQLITE_OK && n_copied >= n_frames;
 }
 
-/* If a client of this node holds the write lock and the file lacks commits, the WAL's last frame; else 0. Call it only while this
- * process has no connection, whose locks the close would drop. */
+/* If a client of this node holds the write lock and the file lacks commits, the WAL's last frame; else 0.
+ * Call it only while this process has no connection, whose locks the close would drop. */
 static uint32_t frames_behind_lock(const char *path)
 {
     uint32_t index[WAL_REGION_BYTES / sizeof(uint32_t)];

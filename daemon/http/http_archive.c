@@ -1,11 +1,12 @@
 /* GET /_backup: all databases, or those that ?match= names, as one tar archive.
  *
  * One backup (backup.h) follows the other, each as of its own moment, under the path of its file.
- * A database that is dropped meanwhile is left out. If any other cannot be read, or may lack commits, the
- * connection is closed before the last chunk, so the client knows.
+ * If one cannot be read, may lack commits, or is dropped before its turn, the connection is closed before the
+ * last chunk, so the client knows. A drop may be half of a rename, to a name that the walk has passed.
  *
  * Of tar's formats it is GNU's, which has room for any name and size:
  * https://www.gnu.org/software/tar/manual/html_node/Standard.html */
+#include <fnmatch.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,7 +20,6 @@
 #include "daemon/db/catalog.h"
 #include "daemon/http/http.h"
 #include "daemon/http/http_routes.h"
-#include "daemon/http/reset.h"
 
 #define BLOCK 512
 
@@ -30,6 +30,8 @@ struct archive
     uint8_t between[3 * BLOCK]; /* the headers before the next pages, or the end */
     size_t at, len;
     uint64_t left; /* bytes of req->backup */
+    uint64_t newest; /* the log index that created the youngest database, when the archive began */
+    size_t n_due;    /* databases of that time whose turn has not come */
     bool is_over;
 };
 
@@ -92,6 +94,16 @@ static void end_backup(struct http_request *req)
     }
 }
 
+static void count_due(struct archive *a, const struct catalog *c)
+{
+    for (size_t i = 0; i < c->rows.n; i++) {
+        const struct db_row *row = catalog_at(c, i);
+
+        a->newest = row->created > a->newest ? row->created : a->newest;
+        a->n_due += a->walk.pattern == NULL || fnmatch(a->walk.pattern, db_label(row->name), 0) == 0;
+    }
+}
+
 /* The next member's headers, or the archive's end. FLO_STALE: not yet, on_wake follows. */
 static int go_on(struct archive *a)
 {
@@ -99,17 +111,19 @@ static int go_on(struct archive *a)
     struct catalog *c = req->node->catalog;
     struct backup_want want = {.admin = true, .current = true, .claim = req->claim};
     struct backup_info info;
+    const struct db_row *row = NULL;
     int rc = FLO_OK;
 
     a->at = a->len = 0;
     a->walk.looks = UINT_MAX;
-    if (req->backup == NULL && catalog_next(c, &a->walk) == NULL) {
+    if (req->backup == NULL && (row = catalog_next(c, &a->walk)) == NULL) {
         memset(a->between, 0, sizeof a->between);
         a->len = 2 * (size_t)BLOCK;
         a->is_over = true;
-        return FLO_OK;
+        return a->n_due == 0 ? FLO_OK : FLO_NOTFOUND;
     }
-    if (req->backup == NULL) {
+    if (row != NULL) {
+        a->n_due -= row->created <= a->newest;
         rc = backup_begin(req->node, a->walk.after, want, on_wake, req, &req->backup);
     }
     rc = rc == FLO_OK ? backup_info(req->backup, &info) : rc;
@@ -118,8 +132,6 @@ static int go_on(struct archive *a)
     }
     if (rc == FLO_OK) {
         put_member(a, &info);
-    } else if (rc != FLO_STALE && catalog_find(c, a->walk.after) == NULL) {
-        rc = FLO_OK;
     }
     if (rc != FLO_STALE && a->left == 0) {
         end_backup(req);
@@ -142,7 +154,7 @@ static ssize_t on_read(void *cls, uint64_t pos, char *buf, size_t n)
         memcpy(buf, a->between + a->at, (size_t)got);
         a->at += (size_t)got;
     } else if (rc == FLO_OK && a->is_over) {
-        return reset_finish_body(a->req);
+        return MHD_CONTENT_READER_END_OF_STREAM;
     } else if (rc == FLO_OK) {
         got = backup_read(a->req->backup, buf, n);
         a->left -= got > 0 ? (uint64_t)got : 0;
@@ -154,9 +166,10 @@ static ssize_t on_read(void *cls, uint64_t pos, char *buf, size_t n)
         log_warn("archive_ended_early", "db=%s reason=%s hint=\"check this database's status, then "
                  "try again or ask another node\"", log_db(a->walk.after),
                  log_quote(got < 0              ? "it could not be read to its end"
+                           : rc == FLO_NOTFOUND ? "a database was dropped or renamed meanwhile"
                            : rc == FLO_NOLEADER ? "this node is behind or cut off from a majority"
                                                 : flo_strerror(rc)));
-        return reset_cut_body(a->req);
+        return MHD_CONTENT_READER_END_WITH_ERROR;
     }
     http_progress(a->req);
     if (got == 0) {
@@ -168,25 +181,36 @@ static ssize_t on_read(void *cls, uint64_t pos, char *buf, size_t n)
 enum MHD_Result http_archive(struct http_request *req, const char *path, const char *name,
                              const char *method)
 {
-    struct archive *a = calloc(1, sizeof *a);
+    struct catalog_walk walk;
+    struct archive *a;
     struct MHD_Response *r;
 
     (void)path;
     (void)name;
     (void)method;
-    if (a == NULL) {
-        return MHD_NO;
-    }
-    a->req = req;
-    req->task = a;
-    req->end_task = free;
-    if (!http_match(req, &a->walk)) {
+    if (!http_match(req, &walk)) {
         return http_reply_bad_match(req);
+    }
+    if (req->close_ends_body) {
+        return http_reply_error(req->c, MHD_HTTP_HTTP_VERSION_NOT_SUPPORTED, "needs_http_1_1",
+                                "in HTTP/1.0 a cut archive would look complete: use HTTP/1.1; in nginx, set "
+                                "'proxy_http_version 1.1;'", NULL);
     }
     if (!req->node->replayed || req->node->refuses) {
         return http_reply_error(req->c, MHD_HTTP_SERVICE_UNAVAILABLE, "not_good",
                                 "this node is starting or draining: ask another node", NULL);
     }
+    if (!req->is_current) {
+        return http_catch_up(req);
+    }
+    a = req->task = calloc(1, sizeof *a);
+    if (a == NULL) {
+        return MHD_NO;
+    }
+    req->end_task = free;
+    a->req = req;
+    a->walk = walk;
+    count_due(a, req->node->catalog);
     r = MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, HTTP_BACKUP_BLOCK, on_read, a, NULL);
     if (r == NULL) {
         return MHD_NO;
@@ -194,6 +218,5 @@ enum MHD_Result http_archive(struct http_request *req, const char *path, const c
     MHD_add_response_header(r, MHD_HTTP_HEADER_CONTENT_TYPE, "application/x-tar");
     MHD_add_response_header(r, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
     MHD_add_response_header(r, "X-Content-Type-Options", "nosniff");
-    reset_arm(req);
     return http_send(req->c, MHD_HTTP_OK, r);
 }

@@ -28,7 +28,7 @@ static const struct rule
     {"/_db/*/v3/cursor", NULL, {"level", "timeout", "stream"}},
     {"/_db/*", NULL, {NULL}},
     {"/_db", "DELETE", {"match="}},
-    {"/_db", NULL, {"match=", "name=", "after"}},
+    {"/_db", NULL, {"match=", "name=", "after", "level="}},
     {"/databases", NULL, {"search", "sort", "after"}},
     {"/_backup", NULL, {"match="}},
     {"/_dropped", NULL, {NULL}},

@@ -53,12 +53,13 @@ static void list_row(const struct http_request *req, const struct db_row *row, j
     }
 }
 
-/* ?name= asks for one. If its files were not looked at yet, they are now. */
+/* ?name= asks for one. If its files were not looked at yet, they are now. A node that has not replayed its log
+ * knows only some databases, so it lists them only for ?level=local. */
 enum MHD_Result http_list(struct http_request *req, const char *path, const char *name,
                           const char *method)
 {
     struct node *n = req->node;
-    const char *after = argument(req, "after"), *only = argument(req, "name");
+    const char *after = argument(req, "after"), *only = argument(req, "name"), *level = argument(req, "level");
     const struct db_row *row = only != NULL ? visible_resolve(req, only) : NULL;
     struct catalog_walk w;
     json_t *list;
@@ -68,6 +69,15 @@ enum MHD_Result http_list(struct http_request *req, const char *path, const char
     (void)method;
     if (!http_match(req, &w)) {
         return http_reply_bad_match(req);
+    }
+    if (level != NULL && strcmp(level, "local") != 0 && !req->is_current) {
+        return strcmp(level, "linearizable") == 0
+                   ? http_catch_up(req)
+                   : http_reply_error(req->c, MHD_HTTP_BAD_REQUEST, "bad_request",
+                                      "level is local or linearizable", NULL);
+    }
+    if (level == NULL && row == NULL && !n->replayed) {
+        return http_reply_error(req->c, MHD_HTTP_SERVICE_UNAVAILABLE, "starting", HTTP_TEXT_STARTING, NULL);
     }
     list = json_array();
     snprintf(w.after, sizeof w.after, "%s", after != NULL ? after : "");
@@ -84,8 +94,8 @@ enum MHD_Result http_list(struct http_request *req, const char *path, const char
         list_row(req, row, &list);
     }
     return http_reply_json(req->c, MHD_HTTP_OK,
-                           json_pack("{s:o, s:s?}", "databases", list, "next",
-                                     w.is_over ? NULL : w.after),
+                           json_pack("{s:o, s:s?, s:b}", "databases", list, "next",
+                                     w.is_over ? NULL : w.after, "current", req->is_current),
                            NULL);
 }
 

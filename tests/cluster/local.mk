@@ -11,6 +11,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_run.py \
     tests/cluster/test_release.py \
     tests/cluster/test_backup.py \
+    tests/cluster/test_backup_whole.py \
     tests/cluster/test_run_faults.py \
     tests/cluster/test_backup_archive.py \
     tests/cluster/test_swap.py \

@@ -416,7 +416,10 @@ class TestCurrent(BackupTest):
         node = self.cluster.followers()[0]
         self.hold_back(node)
         self.assertFalse(self.command_warns())  # it takes another node
+        tar = self.ask(node, f"/_backup?match={self.database}")
         self.assert_answer(self.ask(node), [], "unknown")
+        with self.assertRaises((http.client.IncompleteRead, ConnectionError)):  # it has no other way to say so
+            tar.getresponse().read()
 
     def test_without_a_majority_it_is_made_and_says_so(self):
         self.writer.sql("INSERT INTO t VALUES (1)")
@@ -425,10 +428,7 @@ class TestCurrent(BackupTest):
         for gone in self.cluster.leader(), other:
             gone.kill()
         self.assertTrue(self.command_warns())
-        tar = self.ask(node, f"/_backup?match={self.database}")
         self.assert_answer(self.ask(node), [(1,)], "unknown")
-        with self.assertRaises((http.client.IncompleteRead, ConnectionError)):  # it has no other way to say so
-            tar.getresponse().read()
 
 
 class TestCommandBackup(BackupTest):

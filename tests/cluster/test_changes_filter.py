@@ -118,7 +118,6 @@ class TestStream(harness.ClusterTest):
         node, path = self.cluster[1], f"/_db/{self.database}/changes"
         self.c.close()
         self.assertIn(b"Oslo", self.open_old_stream(f"{path}?snapshot&to=now").read())
-        self.assertIn(b"Oslo", self.open_old_stream(f"/_backup?match={self.database}").read())
         for cut in node.kill, lambda: node.kill(signal.SIGTERM), lambda: self.cluster.cli("drop", self.database, "--yes"):
             body = self.open_old_stream(path)
             cut()
