@@ -58,6 +58,33 @@ bool backup_copy_check_place(const char *path)
     return below == nullptr;
 }
 
+static const char *file_id(const char *path, char id[static 40])
+{
+    struct stat st = {};
+
+    (void)lstat(path, &st);
+    snprintf(id, 40, "%llx:%llx", (unsigned long long)st.st_dev, (unsigned long long)st.st_ino);
+    return id;
+}
+
+void backup_copy_note(json_t *written, const char *path, const char *db)
+{
+    char id[40];
+
+    json_object_set_new(written, file_id(path, id), json_string(db));
+}
+
+bool backup_copy_check_own(json_t *written, const char *path, const char *db)
+{
+    char id[40];
+    const char *owner = json_text(written, file_id(path, id), db);
+
+    if (strcmp(owner, db) != 0) {
+        complain("%s is the same file as the copy of %s: choose a disk that tells upper from lower case", path, owner);
+    }
+    return strcmp(owner, db) == 0;
+}
+
 /* A link to a plain file is itself replaced. But /dev/stdout is such a link, too, while the output is redirected. */
 static bool is_replaceable(const char *path)
 {

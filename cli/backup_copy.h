@@ -54,6 +54,11 @@ void backup_copy_close(struct copy *c);
 /* A node would adopt a copy in its directory. False after a complaint if path, which need not exist, leads there. */
 bool backup_copy_check_place(const char *path);
 
+/* On a disk that ignores case, two names can be one file. `written` is an object, in which a run notes its files.
+ * False after a complaint if path has another database's copy. */
+void backup_copy_note(json_t *written, const char *path, const char *db);
+bool backup_copy_check_own(json_t *written, const char *path, const char *db);
+
 /* May FILE be made? CLI_OK, or CLI_REFUSED after a complaint. */
 int backup_copy_check_free(const struct copy *c, bool force);
 

@@ -220,29 +220,19 @@ struct all
 {
     json_t *copies, *failed; /* owned; what was copied, and the names of the others */
     json_t *tried;           /* owned; by name, its item of copies, or null if it has failed */
-    json_t *written;         /* owned; by file_id(), the database in each file that this run has made */
+    json_t *written;         /* owned; for backup_copy_note */
     uint64_t bytes;
     bool has_vanished, is_unconfirmed; /* a database in this pass; a list */
     int rc;
 };
 
-static const char *file_id(const char *path, char id[static 40])
-{
-    struct stat st = {};
-
-    (void)lstat(path, &st);
-    snprintf(id, 40, "%llx:%llx", (unsigned long long)st.st_dev, (unsigned long long)st.st_ino);
-    return id;
-}
-
 static void note_copy(struct all *all, const struct copy *c)
 {
     json_t *earlier = json_object_get(all->tried, c->db), *copy = copy_json(c);
-    char id[40];
 
     all->bytes += c->n - (uint64_t)json_number(earlier, "size_bytes", 0);
     all->rc = all->rc == CLI_OK && c->may_be_old ? CLI_TIMEOUT : all->rc;
-    json_object_set_new(all->written, file_id(c->path, id), json_string(c->db));
+    backup_copy_note(all->written, c->path, c->db);
     if (earlier != NULL) {
         json_object_update_new(earlier, copy);
     } else {
@@ -254,8 +244,9 @@ static void note_copy(struct all *all, const struct copy *c)
 static int copy_member(const struct nodes *n, const struct args *a, unsigned stall_s, json_t *d,
                        struct all *all)
 {
-    char key[DB_NAME_MAX + 1], path[DB_PATH_BYTES], id[40];
-    const char *name = json_text(d, "name", ""), *owner;
+    char key[DB_NAME_MAX + 1], path[DB_PATH_BYTES];
+    const char *name = json_text(d, "name", "");
+    bool is_repeated = json_is_object(json_object_get(all->tried, name));
     struct args own = *a;
     struct copy c;
     int rc;
@@ -265,12 +256,10 @@ static int copy_member(const struct nodes *n, const struct args *a, unsigned sta
         return CLI_REFUSED;
     }
     db_path(path, a->words[0], key, "");
-    owner = json_string_value(json_object_get(all->written, file_id(path, id)));
-    if (owner != NULL && strcmp(owner, name) != 0) {
-        complain("%s is the same file as the copy of %s: choose a disk that tells upper from lower case", path, owner);
+    if (!backup_copy_check_own(all->written, path, name)) {
         return CLI_REFUSED;
     }
-    own.force = a->force || owner != NULL;
+    own.force = a->force || is_repeated;
     backup_copy_init(&c, path, stall_s);
     /* FILE.partial may be another database's copy, but no database's name ends in -new. */
     free(c.partial);
@@ -286,7 +275,7 @@ static int copy_member(const struct nodes *n, const struct args *a, unsigned sta
     rc = rc != CLI_OK ? rc : backup_copy(&c, &own);
     if (rc == CLI_OK) {
         note_copy(all, &c);
-    } else if (c.is_gone && owner == NULL) {
+    } else if (c.is_gone && !is_repeated) {
         complain("%s was dropped or renamed during the backup, and has no copy under that name", name);
         all->has_vanished = true;
     }

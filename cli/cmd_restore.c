@@ -305,7 +305,8 @@ static int restore_past(struct args *a)
 {
     struct restore_to to = {.args = a,
                             .timeout_s = IMPORT_TIMEOUT_S,
-                            .results = must(json_array())};
+                            .results = must(json_array()),
+                            .written = must(json_object())};
     char *dir = NULL;
     int rc = check_moment_words(a);
 
@@ -320,6 +321,7 @@ static int restore_past(struct args *a)
                                        : must(json_pack("{s:O}", "databases", to.results)));
     }
     json_decref(to.results);
+    json_decref(to.written);
     free(dir);
     return rc;
 }

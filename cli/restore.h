@@ -16,6 +16,7 @@ struct restore_to
     const char *dir; /* of the node that it goes through; NULL with --to */
     unsigned timeout_s;
     json_t *results; /* owned; an object for each database that was restored */
+    json_t *written; /* owned; for backup_copy_note */
 };
 
 /* Make the source, which is the database of this name at that moment, the content of the database

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cli/backup_copy.h"
 #include "cli/files.h"
 #include "cli/restore.h"
 #include "core/error.h"
@@ -72,10 +73,12 @@ int restore_to_file(struct restore_to *to, const char *db, struct draft *d)
     bool is_one = a->words[0] != NULL;
     char *path = is_one ? format("%s", a->to) : format("%s/%s%s", a->to, db_label(db), db_ending(db));
     char *what = restore_describe(db_label(db), &d->at);
-    bool ok = (is_one || file_make_folders(path, strlen(a->to), 0700, true, "")) &&
+    bool ok = backup_copy_check_place(path) && backup_copy_check_own(to->written, path, db_label(db)) &&
+              (is_one || file_make_folders(path, strlen(a->to), 0700, true, "")) &&
               is_free(path, d, a->yes) && write_file(path, d);
 
     if (ok) {
+        backup_copy_note(to->written, path, db_label(db));
         json_array_append_new(
             to->results,
             must(json_pack("{s:s, s:o?, s:I, s:o}", "database", db_label(db), "file",

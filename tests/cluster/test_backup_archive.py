@@ -571,6 +571,17 @@ class TestRestore(FilledTest):
         self.assertEqual({path: words_in(path) for path in files_below(folder)},
                          {folder / name: ["one"] for name in names})
 
+    def test_to_never_puts_two_databases_into_one_file_or_any_into_a_node(self):
+        """The link gives one folder two names, as a disk that ignores case does."""
+        self.filled("one", "A/main.db", "a/main.db").stop()
+        folder = self.base / "all"
+        (folder / "A").mkdir(parents=True)
+        (folder / "a").symlink_to("A")
+        self.assertIn("is the same file as", self.read_archive("restore", "--to", folder, "--yes", code=1).said)
+        node = self.site(archives=False)[1]
+        self.assertIn("a node's directory", self.read_archive("restore", "--to", node.dir / "old", code=1).said)
+        self.assertFalse((node.dir / "old").exists())
+
 
 class TestInterval(FilledTest):
 
