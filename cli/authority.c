@@ -37,6 +37,9 @@ int read_opened(int fd, const char *path, char **text)
         return CLI_USAGE;
     }
     bytes[n] = '\0';
+    for (char *cr = bytes; (cr = strchr(cr, '\r')) != NULL; cr++) {
+        *cr = cr[1] == '\n' ? '\r' : '\n';
+    }
     *text = bytes;
     return CLI_OK;
 }

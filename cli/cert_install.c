@@ -119,7 +119,7 @@ static int check_authority(const struct bundle *b, const char *path)
     if (bundle_read(&now, path, why) != FLO_OK) {
         return CLI_OK;
     }
-    fits = bundle_shares_authority(&now, b);
+    fits = certificates_overlap(now.authorities, b->authorities);
     bundle_close(&now);
     if (fits) {
         return CLI_OK;

@@ -15,6 +15,7 @@
 #include "cli/trusted.h"
 #include "core/address.h"
 #include "core/error.h"
+#include "core/moment.h"
 #include "core/nodefile.h"
 #include "trust/bundle.h"
 #include "trust/issue.h"
@@ -51,18 +52,6 @@ static char *only_certificates(const char *text)
         all = more;
     }
     return all;
-}
-
-static bool has_known_authority(const char *text)
-{
-    gnutls_datum_t block;
-
-    while ((block = pem_next(&text, PEM_CERTIFICATE)).size > 0) {
-        if (memmem(login.authorities, strlen(login.authorities), block.data, block.size) != NULL) {
-            return true;
-        }
-    }
-    return false;
 }
 
 /* Valid until tomorrow, for clocks that differ. */
@@ -144,7 +133,7 @@ static int take_token(const char *path, const char *option)
 
     cli_quiet = true;
     if (login.token[0] == '\0' && read_private(path, option, &text) == CLI_OK &&
-        has_known_authority(text) && pem_secrets(text, &s) == FLO_OK) {
+        certificates_overlap(text, login.authorities) && pem_secrets(text, &s) == FLO_OK) {
         make_token(&s);
     }
     cli_quiet = false;
@@ -361,6 +350,16 @@ const char *login_advice(const char *code)
 
 char *login_explain(CURLcode rc, const char *error)
 {
+    int64_t begins = rc == CURLE_PEER_FAILED_VERIFICATION && login.authorities != NULL ? certificates_begin(login.authorities) : 0;
+    char text[BUNDLE_WHY_BYTES];
+
+    if (begins > time(NULL)) {
+        return format("its certificate is not valid yet: %s", certificate_blame_clock(begins, text));
+    }
+    if (rc == CURLE_PEER_FAILED_VERIFICATION && strstr(error, "not yet valid") != NULL) { /* curl keeps the date to itself */
+        return format("its certificate is not valid yet, and this machine's clock says %.19s UTC: " CLOCK_ADVICE,
+                      moment_time(time(NULL) * SECOND_US, text));
+    }
     if (rc == CURLE_ABORTED_BY_CALLBACK && has_own_token()) {
         return format("not asked: FLOTILLA_TOKEN is set, but no authority is known to check the node "
                       "with: set FLOTILLA_CACERT; " OR_CHOOSE_PLAIN);

@@ -1,6 +1,7 @@
 /* Addresses as people write them; see address.h. */
 #include "core/address.h"
 
+#include <netdb.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -74,4 +75,15 @@ bool address_is_loopback(const char *address)
         }
     }
     return false;
+}
+
+bool address_hides(const char *host, const struct addrinfo *at, char why[ADDRESS_WHY_BYTES])
+{
+    char number[NI_MAXHOST];
+
+    why[0] = '\0';
+    return !address_is_loopback(host) && strchr(host, ':') == nullptr &&
+           getnameinfo(at->ai_addr, at->ai_addrlen, number, sizeof number, nullptr, 0, NI_NUMERICHOST) == 0 &&
+           (address_is_loopback(number) || strcmp(number, "::1") == 0) &&
+           snprintf(why, ADDRESS_WHY_BYTES, "on this machine %.255s means %.46s, which others cannot reach", host, number) > 0;
 }

@@ -14,4 +14,11 @@ int address_split(const char *address, char *host, char *port);
  * matter. */
 bool address_is_loopback(const char *address);
 
+struct addrinfo;
+
+/* Is `at` a loopback address of a host that is not written as one? Debian gives a machine's own name
+ * 127.0.1.1. why says so, or is "". */
+#define ADDRESS_WHY_BYTES 400
+bool address_hides(const char *host, const struct addrinfo *at, char why[ADDRESS_WHY_BYTES]);
+
 #endif

@@ -526,6 +526,10 @@ int replica_write_again(struct replica *r);
  * transaction or replica_replace_begin on PRISTINE. */
 int replica_checkpoint(struct replica *r, bool *done);
 
+/* Background, as a checkpoint: the other process that reads the oldest snapshot, and that snapshot's last frame.
+ * Returns its pid; 0 if the kernel does not tell, as of another container; -1 if none reads before *frame. */
+int replica_oldest_reader(struct replica *r, uint32_t *frame);
+
 /* Background: the same, for a client that waits. It syncs only what keeps the replica consistent
  * after a power loss, so a replica_checkpoint must follow before the WAL can be restarted.
  * settled: wal_frames, as the owner last saw it. */

@@ -17,6 +17,7 @@
  * next, too. The owner then writes frames and position file once more, and has all frames copied
  * into the database file again. What is in no frame any more was synced before the WAL was started
  * over. */
+#include <fcntl.h>
 #include <sched.h>
 #include <string.h>
 
@@ -348,6 +349,28 @@ static int checkpoint(struct replica_impl *im, bool syncs, uint32_t settled, boo
 int replica_checkpoint(struct replica *r, bool *done)
 {
     return checkpoint(r->impl, true, 0, done);
+}
+
+/* The kernel is asked through SQLite's descriptor, because closing one of our own would drop SQLite's locks. */
+int replica_oldest_reader(struct replica *r, uint32_t *frame)
+{
+    const struct replica_impl *im = r->impl;
+    char path[PATH_BYTES + 8];
+    wal_region *index;
+    int fd, pid = -1;
+
+    replica_path(im, "-shm", path);
+    fd = im->ckpt != NULL && shm_region(im->ckpt_dbf, 0, false, &index) == FLO_OK ? find_descriptor(path, -1) : -1;
+    for (int i = 0; fd >= 0 && i < WAL_READERS; i++) {
+        struct flock lock = {.l_type = F_WRLCK, .l_start = WAL_LOCKS_AT + WAL_LOCK_READ + i, .l_len = 1};
+        uint32_t mark = i == 0 ? wal_index_backfill(index) : wal_index_mark(index, i);
+
+        if (mark < *frame && fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type == F_RDLCK) {
+            *frame = mark;
+            pid = lock.l_pid > 0 ? lock.l_pid : 0;
+        }
+    }
+    return pid;
 }
 
 int replica_copy_wal(struct replica *r, uint32_t settled, bool *done)

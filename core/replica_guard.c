@@ -26,7 +26,7 @@
 /* https://www.sqlite.org/walformat.html#locks */
 #define SHARED_AT 0x40000002
 #define SHARED_BYTES 510
-#define SHM_WRITE_AT 120
+#define SHM_WRITE_AT (WAL_LOCKS_AT + WAL_LOCK_WRITE)
 #define SHM_IN_USE_AT 128
 
 uint64_t replica_files_stamp(const char *dir, const char *name)

@@ -91,6 +91,7 @@ uint32_t wal_lock_page(uint32_t page_size);
 
 #define WAL_REGION_BYTES 32768
 #define WAL_READERS 5
+#define WAL_LOCKS_AT 120 /* each lock is one byte of the -shm file */
 
 /* Lock numbers for xShmLock. */
 enum {

@@ -26,7 +26,7 @@ static bool is_of(int fd, const struct stat *file)
     return fstatat(fd, "", &s, AT_EMPTY_PATH) == 0 && s.st_ino == file->st_ino && s.st_dev == file->st_dev;
 }
 
-static int find_descriptor(const char *path, int guess)
+int find_descriptor(const char *path, int guess)
 {
     struct stat wanted;
     bool is_there = stat(path, &wanted) == 0;

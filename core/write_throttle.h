@@ -36,4 +36,7 @@ int throttle_wrote(struct throttle *p, uint64_t at, uint64_t n);
 /* Of one that is not begun, too. */
 void throttle_end(struct throttle *p);
 
+/* A descriptor that this process already has for path, or -1. It is borrowed: never close it. guess is tried first. */
+int find_descriptor(const char *path, int guess);
+
 #endif

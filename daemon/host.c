@@ -789,6 +789,9 @@ static int start_all(struct node *n, uv_loop_t *loop, const struct settings *s)
     if (rc != FLO_OK) {
         return rc;
     }
+    if (n->transport->hidden[0] == '\0') {
+        strcpy(n->transport->hidden, n->hidden_http);
+    }
     peers_start(n->peers, n);
     rc = start_raft(n);
     rc = rc != FLO_OK ? rc : sessions_start(n);

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
@@ -18,6 +19,7 @@
 
 #include "core/error.h"
 #include "core/fileio.h"
+#include "core/moment.h"
 #include "trust/pem.h"
 
 /* ---- What the certificate says ------------------------------------------------------- */
@@ -63,19 +65,39 @@ int certificate_names(gnutls_x509_crt_t cert, char cluster[64], uint32_t *node)
     return FLO_OK;
 }
 
-bool certificates_have_expired(const char *pem)
+/* The latest of one kind of time among the text's certificates. A damaged one counts as `damaged`. */
+static int64_t latest(const char *pem, time_t (*time_of)(gnutls_x509_crt_t), int64_t damaged)
 {
     gnutls_datum_t block;
-    bool all = true;
+    int64_t last = 0;
 
-    while (all && (block = pem_next(&pem, PEM_CERTIFICATE)).size > 0) {
+    while ((block = pem_next(&pem, PEM_CERTIFICATE)).size > 0) {
         gnutls_x509_crt_t c = NULL;
+        bool ok = gnutls_x509_crt_init(&c) == 0 && gnutls_x509_crt_import(c, &block, GNUTLS_X509_FMT_PEM) == 0;
 
-        all = gnutls_x509_crt_init(&c) == 0 && gnutls_x509_crt_import(c, &block, GNUTLS_X509_FMT_PEM) == 0 &&
-              gnutls_x509_crt_get_expiration_time(c) < time(NULL);
+        last = MAX(last, ok ? time_of(c) : damaged);
         gnutls_x509_crt_deinit(c);
     }
-    return all;
+    return last;
+}
+
+bool certificates_have_expired(const char *pem)
+{
+    return latest(pem, gnutls_x509_crt_get_expiration_time, INT64_MAX) < time(NULL);
+}
+
+int64_t certificates_begin(const char *pem)
+{
+    return latest(pem, gnutls_x509_crt_get_activation_time, 0);
+}
+
+const char *certificate_blame_clock(int64_t begins, char why[BUNDLE_WHY_BYTES])
+{
+    char now[MOMENT_TIME_BYTES], from[MOMENT_TIME_BYTES];
+
+    snprintf(why, BUNDLE_WHY_BYTES, "this machine's clock says %.19s UTC, and the certificate is valid from %.19s UTC: "
+             CLOCK_ADVICE, moment_time(time(NULL) * SECOND_US, now), moment_time(begins * SECOND_US, from));
+    return why;
 }
 
 bool certificate_fingerprint(const char *pem, uint8_t out[32])
@@ -213,6 +235,7 @@ static const char *judge(struct bundle *b, const struct parsed *p)
     }
     own = gnutls_x509_crt_get_expiration_time(p->own);
     theirs = gnutls_x509_crt_get_expiration_time(signer);
+    b->begins = MAX(gnutls_x509_crt_get_activation_time(p->own), gnutls_x509_crt_get_activation_time(signer));
     b->authority_expires = theirs;
     b->expires = own < theirs ? own : theirs;
     return NULL;
@@ -291,14 +314,16 @@ int bundle_read(struct bundle *b, const char *path, char *why)
     return rc;
 }
 
-bool bundle_shares_authority(const struct bundle *a, const struct bundle *b)
+/* By fingerprints, because an editor or a mail may have changed the ends of lines. */
+bool certificates_overlap(const char *a, const char *b)
 {
-    const char *at = a->authorities;
-    gnutls_datum_t block;
+    uint8_t ours[32], theirs[32];
 
-    while ((block = pem_next(&at, PEM_CERTIFICATE)).size > 0) {
-        if (memmem(b->authorities, strlen(b->authorities), block.data, block.size) != NULL) {
-            return true;
+    for (; certificate_fingerprint(a, ours); pem_next(&a, PEM_CERTIFICATE)) {
+        for (const char *at = b; certificate_fingerprint(at, theirs); pem_next(&at, PEM_CERTIFICATE)) {
+            if (memcmp(ours, theirs, sizeof ours) == 0) {
+                return true;
+            }
         }
     }
     return false;

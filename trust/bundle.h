@@ -29,10 +29,12 @@ struct bundle
     uint32_t node;
     int64_t expires; /* seconds since 1970: the node's certificate, or its signer's */
     int64_t authority_expires;
+    int64_t begins; /* the later of the same two */
 };
 
 /* why: at least BUNDLE_WHY_BYTES; what is wrong, and what to do. */
 #define BUNDLE_WHY_BYTES 320
+#define CLOCK_ADVICE "set the clocks of this machine and of the nodes, for example with NTP"
 
 /* FLO_CORRUPT: something is missing, damaged, or does not belong together. */
 int bundle_parse(struct bundle *b, const char *text, char *why);
@@ -44,11 +46,17 @@ int bundle_read(struct bundle *b, const char *path, char *why);
 /* Nothing of it stays in memory. b may be all zeros. */
 void bundle_close(struct bundle *b);
 
-/* Is one of the authorities in both? If not, the two would refuse each other. */
-bool bundle_shares_authority(const struct bundle *a, const struct bundle *b);
+/* Is a certificate in both PEM texts? Nodes without a common authority refuse each other. */
+bool certificates_overlap(const char *a, const char *b);
 
 /* True if all certificates in this PEM text have expired. */
 bool certificates_have_expired(const char *pem);
+
+/* When the newest certificate in this PEM text becomes valid; 0: there is none. */
+int64_t certificates_begin(const char *pem);
+
+/* Advice about a certificate that is not valid yet by some clock, with `begins` and this machine's time. Returns why. */
+const char *certificate_blame_clock(int64_t begins, char why[BUNDLE_WHY_BYTES]);
 
 /* The SHA-256 of the text's first certificate, as browsers show it. False: there is none. */
 bool certificate_fingerprint(const char *pem, uint8_t out[32]);

@@ -42,7 +42,7 @@ static int read_revoked(const char *text, struct secrets *s)
         memcpy(s->revoked[s->n_revoked], p, n);
         s->revoked[s->n_revoked++][n] = '\0';
     }
-    return FLO_OK;
+    return strstr(text, "\r" PEM_REVOKED) == NULL ? FLO_OK : FLO_CORRUPT; /* or that token would be valid again */
 }
 
 int pem_secrets(const char *text, struct secrets *s)

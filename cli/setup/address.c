@@ -243,18 +243,18 @@ static int check_and_take(struct setup *s, const char *host, unsigned port, cons
 {
     bool has_listen = s->settings.listen[0] != '\0';
     const char *local = has_listen ? s->settings.listen : host;
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *at = NULL;
-    char number[HOST_BYTES];
-    int rc = CLI_USAGE, rv = getaddrinfo(local, NULL, &hints, &at);
+    struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *list = NULL, *at;
+    char why[ADDRESS_WHY_BYTES];
+    int rc = CLI_USAGE, rv = getaddrinfo(local, NULL, &hints, &list);
 
     if (rv != 0) {
         complain("%s: %s; check the name, or give an IP address", local, gai_strerror(rv));
         return rc;
     }
-    /* Debian gives a machine's own name the address 127.0.1.1. */
-    if (!has_listen && !is_loopback(host) && print_host(at->ai_addr, number) && is_loopback(number)) {
-        complain("on this machine %s means %s, which others cannot reach: give an IP address with --address, "
-                 "or add --listen %s", host, number, wildcard_for(host));
+    for (at = list; address_hides(local, at, why) && at->ai_next != NULL; at = at->ai_next) {
+    }
+    if (!has_listen && why[0] != '\0') {
+        complain("%s: correct /etc/hosts, give an IP address with --address, or add --listen %s", why, wildcard_for(host));
     } else if (strcmp(local, "0.0.0.0") == 0 && !address_is_loopback(host) && strcmp(wildcard_for(host), local) != 0) {
         complain("--listen 0.0.0.0 takes only IPv4 connections, and this node is reached by IPv6: use --listen ::");
     } else {
@@ -266,7 +266,7 @@ static int check_and_take(struct setup *s, const char *host, unsigned port, cons
         snprintf(s->settings.address, sizeof s->settings.address, "%s", address);
         free(address);
     }
-    freeaddrinfo(at);
+    freeaddrinfo(list);
     return rc;
 }
 

@@ -280,13 +280,24 @@ static void warn_of_end(struct credentials *c)
     }
 }
 
+static void watch_clock(struct credentials *c)
+{
+    bool is_news = c->too_early[0] == '\0';
+
+    if (c->pass == nullptr || c->pass->bundle.begins <= time(nullptr)) {
+        c->too_early[0] = '\0';
+    } else if (certificate_blame_clock(c->pass->bundle.begins, c->too_early) != nullptr && is_news) {
+        log_warn("clock_behind", "hint=%s", log_quote(c->too_early));
+    }
+}
+
 static void on_timer(uv_timer_t *timer)
 {
     struct credentials *c = timer->data;
     struct look *l = c->look == NULL ? calloc(1, sizeof *l) : NULL;
 
     warn_of_end(c);
-
+    watch_clock(c);
     if (l == NULL) {
         return;
     }
@@ -313,6 +324,7 @@ void credentials_watch(struct credentials *c, uv_loop_t *loop)
 {
     uv_timer_init(loop, &c->timer);
     c->timer.data = c;
+    watch_clock(c);
     uv_timer_start(&c->timer, on_timer, LOOK_MS, LOOK_MS);
 }
 

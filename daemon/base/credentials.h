@@ -75,6 +75,7 @@ struct credentials
     int keys_error;             /* errno of writing the guests' keys; said once */
     bool keys_are_due;          /* databases may have come, gone or changed their mode */
     uint64_t keys_after;        /* uv_hrtime() */
+    char too_early[BUNDLE_WHY_BYTES]; /* the certificate is not valid yet; else "" */
     int64_t warned_at; /* that it expires; seconds */
     uv_timer_t timer;
     struct look *look; /* on a thread; NULL: none */

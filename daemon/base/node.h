@@ -119,6 +119,7 @@ struct node
     struct samples samples;
     struct events events;
     char errmsg[512];
+    char hidden_http[ADDRESS_WHY_BYTES]; /* as transport.hidden */
     int lock_fd; /* the directory's lock */
     uint64_t identity;
     uint64_t run; /* a random number of this process; never 0 */

@@ -83,7 +83,7 @@ void renewal_rotate(const struct rotation_order *o, const char *dir, const struc
     }
     if (after != NULL && renew_bundle(b, after, "", &certificate, why) == FLO_OK &&
         bundle_parse(&next, certificate, why) == FLO_OK) {
-        if (!bundle_shares_authority(b, &next)) {
+        if (!certificates_overlap(b->authorities, next.authorities)) {
             snprintf(why, BUNDLE_WHY_BYTES, "its " AUTHORITY_FILE " does not match its certificate");
         } else if (dirfile_write_mode(dir, AUTHORITY_FILE, after, 0600) != FLO_OK ||
                    dirfile_write_mode(dir, BUNDLE_FILE, certificate, 0600) != FLO_OK) {

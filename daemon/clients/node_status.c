@@ -33,6 +33,7 @@
 #include "daemon/members/voters.h"
 #include "daemon/programs/programs.h"
 #include "daemon/raft/raft_guard.h"
+#include "daemon/status/notices.h"
 
 #define LAGGING_ENTRIES 64
 
@@ -263,6 +264,9 @@ int node_status_get(struct node *n, struct node_status *s)
     history_status(n->history, s);
     config_status(n, s);
     blame_dns(n, s);
+    notice_set(s, NOTICE_LOOPBACK, n->transport->is_cut_off ? n->transport->hidden : "");
+    notice_set(s, NOTICE_CLOCK, n->credentials->too_early);
+    upkeep_wal_status(n->upkeep, s);
     fill_lame_duck(n, &s->lame_duck);
     leases_status(n, &s->buffer);
     s->preferred = n->leader->prefer.unmet;

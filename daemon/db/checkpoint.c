@@ -16,7 +16,7 @@
  * the worker checkpoints the rest itself, while nothing else can append, and
  * restarts the WAL in the same job; when readers are in the way it insists a
  * little (insist()). A reader that stays longer lets the WAL grow; one over HTTP, until
- * upkeep_wal_crowds_disk.
+ * upkeep_wal_crowds_disk. Log and status name it, long before the disk is full (note_reader).
  *
  * Where readers always overlap, there comes no moment without any. Those that began after the
  * checkpoint read the database file alone, and would not notice; but SQLite refuses them a
@@ -27,18 +27,22 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "core/clock.h"
 #include "core/error.h"
+#include "core/process_state.h"
 #include "core/replica.h"
 #include "daemon/base/log.h"
 #include "daemon/db/db.h"
 #include "daemon/members/peers.h"
+#include "daemon/status/notices.h"
 
 #define FOLD_MS 1000
 #define RESTART_TRIES 15
 #define RESTART_PAUSE_MS 2
+#define LONG_READER_MS 3000
 
 /* Do not try again before the WAL is longer, or later. By name: databases come
  * and go, a note only delays. */
@@ -58,6 +62,7 @@ struct wal_job
     bool complete, urgent, insist;
     bool unread; /* who still reads does without the WAL */
     uint32_t wal_frames;
+    struct wal_reader reader; /* is looked for before reader.frame */
     int rc;
 };
 
@@ -268,11 +273,58 @@ static bool restart_post(struct db *db)
     return true;
 }
 
+/* An eighth of what the disk can spare, but from 4 to 64 MiB. */
+static bool wal_is_large(const struct db *db)
+{
+    return (uint64_t)db->wal_frames * db->page_size > MAX(4 << 20, MIN(upkeep_spare_bytes(db->node->upkeep) / 8, 64 << 20));
+}
+
+static const char *describe_reader(const struct db *db, char text[STATUS_ERROR_BYTES])
+{
+    char who[64] = "a process of another container, or with OFD locks,", line[HOLDER_NAME_BYTES], name[HOLDER_NAME_BYTES];
+
+    if (db->wal_reader.pid != 0) {
+        process_read(db->wal_reader.pid, "comm", line, sizeof line);
+        line[strcspn(line, "\n")] = '\0';
+        holder_set_name(name, line);
+        snprintf(who, sizeof who, "process %d (%s)", db->wal_reader.pid, name[0] != '\0' ? name : "?");
+    }
+    snprintf(text, STATUS_ERROR_BYTES, "%s stays in a read transaction on %.300s, whose WAL has grown to %.0f MB", who,
+             catalog_label(db->node->catalog, db->name), (double)db->wal_frames * db->page_size / 1e6);
+    return text;
+}
+
+/* Short readers may be in the way of every checkpoint, but never with the same snapshot. */
+static void note_reader(struct db *db, struct wal_reader found)
+{
+    struct wal_reader *r = &db->wal_reader;
+    char text[STATUS_ERROR_BYTES];
+
+    if (found.pid < 0 || found.pid != r->pid || found.frame != r->frame || r->since == 0) {
+        *r = found;
+        r->since = now(db->node);
+    } else if (!r->is_named && now(db->node) - r->since >= LONG_READER_MS) {
+        r->is_named = true;
+        log_warn("wal_held", "db=%s reason=%s hint=%s", log_db(db->name), log_quote(describe_reader(db, text)),
+                 log_quote(WAL_HELD_REMEDY));
+    }
+}
+
+void upkeep_wal_status(const struct upkeep *u, struct node_status *s)
+{
+    for (const struct db *db = u->node->dbs; db != nullptr; db = db->next) {
+        if (db->wal_reader.is_named && wal_is_large(db)) {
+            describe_reader(db, s->notices[NOTICE_WAL_HELD]);
+        }
+    }
+}
+
 static void checkpoint_run(struct job *job)
 {
     struct wal_job *j = (struct wal_job *)job;
 
     j->rc = replica_checkpoint(&j->db->replica, &j->complete);
+    j->reader.pid = !j->complete && j->reader.frame > 0 ? replica_oldest_reader(&j->db->replica, &j->reader.frame) : -1;
 }
 
 static void checkpoint_done(struct job *job)
@@ -285,6 +337,7 @@ static void checkpoint_done(struct job *job)
     if (j->complete) {
         db->hindered_since = 0;
     }
+    note_reader(db, j->reader);
     free(j);
     db_read_end(db, DB_READER_CHECKPOINT);
     if (rc != FLO_OK) {
@@ -307,6 +360,7 @@ static void checkpoint_post(struct db *db)
     if (j == NULL) {
         return;
     }
+    j->reader.frame = wal_is_large(db) ? db->wal_frames : 0;
     db_read_begin(db, DB_READER_CHECKPOINT);
     worker_post(&db->node->background, &j->job);
 }

@@ -87,6 +87,15 @@ struct db_reached
     bool waits;
 };
 
+/* The process that the last checkpoint of a large WAL found in its way; checkpoint.c. */
+struct wal_reader
+{
+    int pid; /* as replica_oldest_reader gives them */
+    uint32_t frame;
+    uint64_t since; /* uv_now() */
+    bool is_named;  /* it has stayed for long, and was logged */
+};
+
 struct db
 {
     struct node *node;
@@ -128,6 +137,7 @@ struct db
     struct lease *lease; /* daemon/writers/; NULL: no client has written yet */
     struct resync *resync; /* target side, while RESYNCING */
     bool checkpoint_failing; /* logged */
+    struct wal_reader wal_reader;
     bool wal_bouncing; /* checkpoint.c: readers are asked to leave the WAL */
     bool wal_is_due;   /* the same: the next write is to begin a new one */
     uint64_t quiet_txid, quiet_since; /* the same: nothing was written; uv_now() */

@@ -13,6 +13,7 @@
 
 struct journal_content;
 struct node;
+struct node_status;
 struct db;
 struct upkeep_sync;
 struct upkeep_wal_note;
@@ -70,6 +71,9 @@ uint64_t upkeep_spare_bytes(const struct upkeep *u);
 /* Is db's WAL overdue for a restart, and larger than the space that the disk can still spare? Then
  * readers that are no administrators must let go of it, before writes fail. */
 bool upkeep_wal_crowds_disk(const struct upkeep *u, const struct db *db);
+
+/* Sets the notice for a process that keeps a large WAL from being checkpointed, if there is one. */
+void upkeep_wal_status(const struct upkeep *u, struct node_status *s);
 
 /* Are entries of raft's log taken from a leader? */
 bool upkeep_takes_entries(const struct upkeep *u);

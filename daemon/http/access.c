@@ -340,7 +340,8 @@ static const struct refusal
                           "that token was not made for this cluster, or the "
                           "cluster's secret was replaced"},
     [ACCESS_TOKEN_OLD] = {MHD_HTTP_UNAUTHORIZED, "token_expired",
-                          "that token has expired: make one with 'flotilla token'"},
+                          "that token has expired: make one with 'flotilla token'. If it is new, or the command made it "
+                          "itself, compare the clocks of that machine and this node"},
     [ACCESS_TOKEN_REVOKED] = {MHD_HTTP_UNAUTHORIZED, "token_revoked",
                               "that token was revoked, like all tokens of that name: make "
                               "one with another name"},

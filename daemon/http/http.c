@@ -670,7 +670,7 @@ int http_start(struct http **h, uv_loop_t *loop, struct node *n,
     }
     new->loop = loop;
     new->node = n;
-    rc = listen_on(address, &fd, errmsg, errmsg_n);
+    rc = listen_on(address, &fd, n->hidden_http, errmsg, errmsg_n);
     if (rc != FLO_OK) {
         goto failed;
     }

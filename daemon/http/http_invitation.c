@@ -83,7 +83,8 @@ enum MHD_Result http_invitation(struct http_request *req, const char *path, cons
                       "the invitation was changed, or is for another cluster: " INVITE_AGAIN);
     }
     if (rc == FLO_TIMEOUT) {
-        return refuse(req, MHD_HTTP_FORBIDDEN, "invitation_expired", "the invitation has expired: " INVITE_AGAIN);
+        return refuse(req, MHD_HTTP_FORBIDDEN, "invitation_expired", "the invitation has expired by this node's "
+                      "clock: if that and the inviting machine's clock are right, " INVITE_AGAIN);
     }
     if (token_is_revoked(s, i.name) || denylist_has(&c->revoked.list, s, i.name)) {
         return refuse(req, MHD_HTTP_FORBIDDEN, "invitation_revoked", "the invitation was revoked: " INVITE_AGAIN);

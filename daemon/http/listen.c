@@ -8,7 +8,6 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "core/address.h"
 #include "core/error.h"
 #include "daemon/base/owner_of.h"
 
@@ -36,13 +35,14 @@ static int try_listen(const struct addrinfo *ai)
     return -1;
 }
 
-int listen_on(const char *address, int *fd, char *errmsg, size_t errmsg_n)
+int listen_on(const char *address, int *fd, char hidden[ADDRESS_WHY_BYTES], char *errmsg, size_t errmsg_n)
 {
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM,
                              .ai_flags = AI_PASSIVE};
     char host[ADDRESS_MAX + 1], port[ADDRESS_MAX + 1];
     struct addrinfo *list = NULL;
     const char *why = NULL;
+    bool is_taken = false;
     int rc = address_split(address, host, port);
 
     if (rc != FLO_OK) {
@@ -55,9 +55,15 @@ int listen_on(const char *address, int *fd, char *errmsg, size_t errmsg_n)
         why = rc == EAI_SYSTEM ? strerror(errno) : gai_strerror(rc);
     }
     *fd = -1;
-    for (struct addrinfo *ai = list; ai != NULL && *fd < 0; ai = ai->ai_next) {
-        *fd = try_listen(ai);
-        why = *fd < 0 ? strerror(errno) : NULL;
+    /* Loopback is the last resort, for a name whose other addresses are not this machine's. */
+    for (int round = 0; round < 2 && !is_taken; round++) {
+        for (struct addrinfo *ai = list; ai != NULL && *fd < 0; ai = ai->ai_next) {
+            if (address_hides(host, ai, hidden) == (round == 1)) {
+                *fd = try_listen(ai);
+                is_taken |= *fd < 0 && errno == EADDRINUSE;
+                why = *fd < 0 ? strerror(errno) : NULL;
+            }
+        }
     }
     if (list != NULL) {
         freeaddrinfo(list);

@@ -5,8 +5,10 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-/* Bind the first address of HOST:PORT that can be bound. FLO_INVALID, FLO_IO: errmsg says why. */
-int listen_on(const char *address, int *fd, char *errmsg, size_t errmsg_n);
+#include "core/address.h"
+
+/* Bind one address of HOST:PORT; hidden is as address_hides leaves it. FLO_INVALID, FLO_IO: errmsg says why. */
+int listen_on(const char *address, int *fd, char hidden[ADDRESS_WHY_BYTES], char *errmsg, size_t errmsg_n);
 
 /* Is the socket bound to another address than loopback? */
 bool listen_is_on_network(int fd);

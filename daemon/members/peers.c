@@ -486,7 +486,7 @@ static void connected(struct transport_connect *req, struct channel *channel, in
         rc != FLO_VERSION) {
         log_warn("peer_unreachable", "peer=%u addr=%s reason=%s hint=%s",
                  peer->id, peer->address, log_quote(reason_of(req, rc)),
-                 log_quote("is flotillad running there? retrying"));
+                 log_quote("start that node if it is down; else see its log, and the firewall; retrying"));
     }
 }
 

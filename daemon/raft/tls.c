@@ -26,6 +26,7 @@ struct tls
     uint32_t wanted; /* 0: any */
     uint32_t peer;
     const char *why;
+    char clock_hint[BUNDLE_WHY_BYTES]; /* "" unless a clock is to blame */
     gnutls_alert_description_t alert; /* that the other side sent */
     bool alerted;
     bool heard;    /* anything */
@@ -48,6 +49,9 @@ const char *tls_why(const struct tls *t)
 
 const char *tls_hint(const struct tls *t)
 {
+    if (t->clock_hint[0] != '\0') {
+        return t->clock_hint;
+    }
     return t->alerted ? "check this node's certificate; to replace it, run 'flotilla cert node' and "
                         "'flotilla cert install'"
                       : "if that node should be a member, give it a new certificate with 'flotilla "
@@ -128,6 +132,11 @@ static int verify(gnutls_session_t session)
         return refuse(t, GNUTLS_A_CERTIFICATE_EXPIRED, "its certificate has expired");
     }
     if (status & GNUTLS_CERT_NOT_ACTIVATED) {
+        gnutls_x509_crt_t cert = their_certificate(session);
+        int64_t begins = gnutls_x509_crt_get_activation_time(cert);
+
+        gnutls_x509_crt_deinit(cert);
+        certificate_blame_clock(begins > time(nullptr) ? begins : certificates_begin(t->pass->bundle.authorities), t->clock_hint);
         return refuse(t, GNUTLS_A_CERTIFICATE_EXPIRED,
                       "its certificate is not valid yet: compare the clocks");
     }
@@ -171,6 +180,10 @@ static int failed(struct tls *t, int error)
                  : error == GNUTLS_E_NO_CERTIFICATE_FOUND || error == GNUTLS_E_CERTIFICATE_REQUIRED
                      ? "it has no certificate"
                      : gnutls_strerror(error);
+        /* TLS has one alert for too late and too early. */
+        if (t->alert == GNUTLS_A_CERTIFICATE_EXPIRED && time(nullptr) < t->pass->bundle.expires) {
+            certificate_blame_clock(t->pass->bundle.begins, t->clock_hint);
+        }
         gnutls_alert_send_appropriate(t->session, error);
     }
     return FLO_IDENTITY;

@@ -116,7 +116,7 @@ static void close_listeners(struct transport_impl *impl)
 /* Every address of a name, but a host without IPv6 may still have ::1 in
  * /etc/hosts: an address that does not exist here is not an error as long as
  * another one does. */
-static int bind_all(struct transport_impl *impl, const struct addrinfo *list)
+static int bind_all(struct transport_impl *impl, const char *host, const struct addrinfo *list)
 {
     const struct addrinfo *ai;
     bool only = list->ai_next == NULL;
@@ -128,6 +128,9 @@ static int bind_all(struct transport_impl *impl, const struct addrinfo *list)
         rc = bind_one(impl, ai, only);
         if (rc != 0 && rc != UV_EADDRNOTAVAIL && rc != UV_EAFNOSUPPORT) {
             return rc;
+        }
+        if (rc == 0 && (impl->n_listeners == 1 || impl->t->hidden[0] != '\0')) {
+            (void)address_hides(host, ai, impl->t->hidden);
         }
         last = rc != 0 ? rc : last;
     }
@@ -163,7 +166,7 @@ int transport_bind(struct transport *t)
     if (rc != 0) {
         return bind_failed(t, gai_strerror(rc));
     }
-    rc = bind_all(t->impl, list);
+    rc = bind_all(t->impl, host, list);
     freeaddrinfo(list);
     if (rc != 0) {
         close_listeners(t->impl);

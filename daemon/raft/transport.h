@@ -23,6 +23,7 @@
 #include <stdint.h>
 #include <uv.h>
 
+#include "core/address.h"
 #include "core/handshake.h"
 #include "core/wire.h"
 #include "daemon/base/channel.h"
@@ -108,6 +109,8 @@ struct transport
     const struct credentials *credentials; /* NULL: never encrypted */
     enum other_users other_users;
     const char *http; /* where HTTP is, for who mistakes this port for it; NULL: not told */
+    char hidden[ADDRESS_WHY_BYTES]; /* why one of this node's ports is on loopback, although not set so; else "" */
+    bool is_cut_off;                /* that matters, because another member is not on loopback */
     char errmsg[384];
     unsigned handshake_ms; /* 5000, for either side; tests lower it */
     struct transport_impl *impl;

@@ -19,6 +19,8 @@
 
 #include "core/error.h"
 #include "daemon/base/log.h"
+#include "daemon/base/owner_of.h"
+#include "daemon/status/notices.h"
 
 #define NEXT_ADDRESS_MS 1000
 
@@ -238,6 +240,19 @@ static void give_up_address(uv_timer_t *timer)
     conn_close_channel(timer->data);
 }
 
+/* Returns libuv's error. Only here is it known whether another member's name means loopback too. */
+static int connect_to(struct conn *conn, const struct sockaddr *to)
+{
+    struct transport *t = conn->impl->t;
+
+    if (t->hidden[0] != '\0' && !t->is_cut_off && !connection_end_is_loopback((const struct sockaddr_storage *)to)) {
+        t->is_cut_off = true;
+        log_warn("name_is_loopback", "reason=%s hint=%s", log_quote(t->hidden), log_quote(LOOPBACK_REMEDY));
+    }
+    conn->connect.data = conn;
+    return uv_tcp_connect(&conn->connect, (uv_tcp_t *)conn->channel->stream, to, on_connect);
+}
+
 static void try_next_address(struct conn *conn)
 {
     while (conn->n_tried < conn->addresses.n) {
@@ -248,8 +263,7 @@ static void try_next_address(struct conn *conn)
             conn_finish(conn, rc);
             return;
         }
-        conn->connect.data = conn;
-        if (uv_tcp_connect(&conn->connect, (uv_tcp_t *)conn->channel->stream, to, on_connect) == 0) {
+        if (connect_to(conn, to) == 0) {
             if (conn->n_tried < conn->addresses.n || conn->has_old_addresses) {
                 uv_timer_start(&conn->deadline, give_up_address, NEXT_ADDRESS_MS, 0);
             }
@@ -292,11 +306,7 @@ static int conn_dial(struct conn *conn)
         if (rc != FLO_OK) {
             return rc;
         }
-        conn->connect.data = conn;
-        return uv_tcp_connect(&conn->connect, (uv_tcp_t *)conn->channel->stream,
-                              (struct sockaddr *)&numeric, on_connect) == 0
-                   ? FLO_OK
-                   : FLO_IO;
+        return connect_to(conn, (struct sockaddr *)&numeric) == 0 ? FLO_OK : FLO_IO;
     }
     return conn_look_up(conn, host, port);
 }

@@ -28,6 +28,8 @@ CLUSTER_TESTS = \
     tests/cluster/test_overwritten.py \
     tests/cluster/test_promises.py \
     tests/cluster/test_names.py \
+    tests/cluster/test_clocks.py \
+    tests/cluster/test_held_wal.py \
     tests/cluster/test_neighbours.py \
     tests/cluster/test_guest.py \
     tests/cluster/test_program_serving.py \

@@ -171,6 +171,64 @@ class TestSeveralAddressesOfOne(NamesTest):
             c.sql("INSERT INTO t VALUES (0)")
 
 
+class TestOwnNameIsLoopback(NamesTest):
+    """As Debian's /etc/hosts has it."""
+    REAL = "198.51.100.1"
+
+    def setUp(self):
+        super().setUp()
+        subprocess.run(["ip", "address", "replace", f"{self.REAL}/32", "dev", "lo"], check=True)
+        self.node = self.cluster[1]
+
+    def start_first(self, host, *flags):
+        self.node.host = host
+        self.node.argv = self.command(self.node, f"1=db1.test:{PORT},2=db2.test:{PORT + 10}", "--insecure", *flags)
+        self.node.start(wait=False)
+        wait_for("it to miss the other", lambda: "peer_unreachable" in self.node.log(), PATIENCE)
+        return self.node.log(), str(self.node.http("/status")[1])
+
+    def assert_named(self, *texts):
+        for text in texts:
+            self.assertRegex(text, "name_is_loopback")
+            self.assertRegex(text, "db1.test means 127.0.1.1.*/etc/hosts")
+            self.assertNotIn("is flotillad running", text)
+        self.assertEqual(texts[0].count("name_is_loopback"), 1)
+
+    def test_it_is_named_if_another_member_is_elsewhere(self):
+        set_hosts("127.0.1.1 db1.test", f"{ELSEWHERE} db2.test")
+        self.assert_named(*self.start_first("127.0.1.1"))
+
+    def test_it_is_named_if_only_http_is_left_there(self):
+        set_hosts("127.0.1.1 db1.test", f"{ELSEWHERE} db2.test")
+        self.assert_named(*self.start_first("127.0.1.1", "--listen", f"0.0.0.0:{PORT}"))
+
+    def test_it_is_named_if_its_other_address_is_not_of_this_machine(self):
+        set_hosts("127.0.1.1 db1.test", f"{ELSEWHERE} db1.test db2.test")
+        self.assert_named(*self.start_first("127.0.1.1"))
+
+    def test_both_ports_are_open_at_a_real_address_that_it_has_too(self):
+        set_hosts("127.0.1.1 db1.test", f"{self.REAL} db1.test", f"{ELSEWHERE} db2.test")
+        self.assertNotIn("name_is_loopback", str(self.start_first(self.REAL)))
+        socket.create_connection((self.REAL, PORT)).close()
+
+    def test_it_is_no_problem_if_the_others_are_on_loopback_or_unknown(self):
+        for other in "127.0.1.2 db2.test", "":
+            set_hosts("127.0.1.1 db1.test", other)
+            self.node.log_path.write_text("")
+            self.assertNotIn("name_is_loopback", str(self.start_first("127.0.1.1")))
+            self.node.kill()
+
+    def test_init_refuses_it_unless_it_has_a_real_address_too(self):
+        init = "init", "--dir", str(self.cluster.base / "new"), "--address", "db1.test"
+        set_hosts("127.0.1.1 db1.test")
+        self.assertRegex(self.cluster.cli(*init).stderr, "db1.test means 127.0.1.1.*/etc/hosts")
+        set_hosts("127.0.1.1 db1.test", f"{self.REAL} db1.test")
+        self.addCleanup(harness.end_daemons, self.cluster.base)
+        done = self.cluster.cli(*init)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        socket.create_connection((self.REAL, PORT + 1)).close()
+
+
 class TestStartErrors(NamesTest):
     """The unit starts a daemon again unless it ends with 2."""
 

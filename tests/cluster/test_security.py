@@ -363,6 +363,21 @@ class TestNodes(SecureTest):
                                 str(self.cluster.dir / "authority.pem"))
         self.assertIn("is the authority of cluster flotilla", done.stderr)
 
+    def test_an_authority_is_the_same_whatever_its_line_ends(self):
+        for i, end in enumerate(("\r\n", " \n", "\r")):
+            base = self.cluster.base / f"ends{i}"
+            base.mkdir()
+            shutil.copy(self.cluster[1].dir / "flotilla.pem", base)
+            authority = base / "mailed.pem"
+            authority.touch(0o600)
+            text = (self.cluster.dir / "authority.pem").read_text() + "revoked-token bob\n"
+            authority.write_bytes(text.replace("\n", end).encode())
+            for order in (["node", "1=localhost", "--authority", str(authority)],
+                          ["install", str(base / "node1.pem"), "--dir", str(base)]):
+                done = self.cluster.cli("cert", *order)
+                self.assertEqual(done.returncode, 0, done.stderr)
+            self.assertIn(b"\nrevoked-token bob", (base / "flotilla.pem").read_bytes())
+
     def test_a_new_certificate_without_a_restart(self):
         """And one that expires soon is told of; nobody who writes notices."""
         node, client = self.cluster[1], self.client(1)
