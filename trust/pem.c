@@ -23,7 +23,7 @@ gnutls_datum_t pem_next(const char **at, const char *label)
         return none;
     }
     to += strlen(end);
-    to += *to == '\r';
+    to += strspn(to, " \t\r");
     to += *to == '\n';
     *at = to;
     return (gnutls_datum_t){(unsigned char *)from, (unsigned)(to - from)};
