@@ -167,7 +167,7 @@ static void take_terms(char *text)
     die("flotilla-archiver does not understand flotillad: restart the daemon");
 }
 
-static _Noreturn void probe(const char *node, bool is_trial)
+[[noreturn]] static void probe(const char *node, bool is_trial)
 {
     struct store store;
 

@@ -107,7 +107,7 @@ static inline int64_t earlier(int64_t a, int64_t b)
 /* ---- tasks.c; with the lock, once there are threads ---- */
 
 void say(const char *word, const char *text);
-_Noreturn void die(const char *why);
+[[noreturn]] void die(const char *why);
 void start_thread(void *(*run)(void *arg), void *arg);
 void open_store(struct store *s);
 

@@ -10,8 +10,6 @@
 #ifndef FLOTILLA_ARCHIVE_URL_H
 #define FLOTILLA_ARCHIVE_URL_H
 
-#include <stdbool.h>
-
 #define ARCHIVE_URL_BYTES 512
 
 struct archive_url

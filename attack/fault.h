@@ -28,7 +28,6 @@
 #ifndef FLOTILLA_CLI_FAULT_H
 #define FLOTILLA_CLI_FAULT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -17,7 +17,7 @@
 /* One in so many keeps to its node; one per node at least. */
 #define STAYS 5u
 
-_Static_assert(LOAD_OPS_MAX < PER_CLIENT, "numbers of a client must fit");
+static_assert(LOAD_OPS_MAX < PER_CLIENT, "numbers of a client must fit");
 
 const char *const load_verbs[LOAD_VERBS] = {"create", "read", "update",
                                             "delete", "count"};

@@ -9,7 +9,6 @@
 #ifndef FLOTILLA_BENCH_HARNESS_H
 #define FLOTILLA_BENCH_HARNESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define HARNESS_PROCS_MAX 64

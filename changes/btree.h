@@ -3,8 +3,6 @@
 #ifndef FLOTILLA_BTREE_H
 #define FLOTILLA_BTREE_H
 
-#include <stdbool.h>
-
 #include "core/buf.h"
 #include "history/page_source.h"
 

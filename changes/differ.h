@@ -16,7 +16,6 @@
 #ifndef FLOTILLA_DIFFER_H
 #define FLOTILLA_DIFFER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "history/page_source.h"

@@ -3,8 +3,6 @@
 #ifndef FLOTILLA_CLI_AUTHORITY_H
 #define FLOTILLA_CLI_AUTHORITY_H
 
-#include <stdbool.h>
-
 #include "core/nodefile.h"
 #include "trust/issue.h"
 

@@ -1,7 +1,6 @@
 /* The mode of a backup; see backup_mode.h. */
 #include "cli/backup_mode.h"
 
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>

@@ -5,7 +5,6 @@
 #ifndef FLOTILLA_CLI_H
 #define FLOTILLA_CLI_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 
@@ -230,7 +229,7 @@ bool parse_number(const char *s, unsigned min, unsigned max, unsigned *v);
 void complain(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
 /* While set, this thread's complaints are not shown: what fails is tried again. */
-extern _Thread_local bool cli_quiet;
+extern thread_local bool cli_quiet;
 
 /* A progress line is on the terminal. complain() and say() erase it first. */
 extern _Atomic bool cli_shows_progress;

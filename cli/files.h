@@ -3,7 +3,6 @@
 #ifndef FLOTILLA_CLI_FILES_H
 #define FLOTILLA_CLI_FILES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/stat.h>
 

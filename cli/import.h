@@ -5,7 +5,6 @@
 
 #include <jansson.h>
 #include <sqlite3.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,7 +4,6 @@
 
 #include <jansson.h>
 #include <sqlite3.h>
-#include <stdbool.h>
 
 /* From best to worst. */
 enum integrity {

@@ -18,7 +18,6 @@
 #define FLOTILLA_CLI_LOGIN_H
 
 #include <curl/curl.h>
-#include <stdbool.h>
 
 /* Before login_find: look at this authority first. The caller trusts it; path is borrowed. */
 void login_prefer(const char *path);

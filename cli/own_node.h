@@ -2,8 +2,6 @@
 #ifndef FLOTILLA_CLI_OWN_NODE_H
 #define FLOTILLA_CLI_OWN_NODE_H
 
-#include <stdbool.h>
-
 #include "cli/targets.h"
 
 /* Is that a node's own directory, which we may read? */

@@ -8,7 +8,6 @@
 #ifndef FLOTILLA_CLI_PAGE_COMPARE_H
 #define FLOTILLA_CLI_PAGE_COMPARE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -8,7 +8,6 @@
 #ifndef FLOTILLA_CLI_PROCESS_H
 #define FLOTILLA_CLI_PROCESS_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "cli/layout.h"

@@ -3,7 +3,6 @@
 #ifndef FLOTILLA_CLI_PROGRESS_H
 #define FLOTILLA_CLI_PROGRESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct progress

@@ -2,8 +2,6 @@
 #ifndef FLOTILLA_CLI_ROUTE_H
 #define FLOTILLA_CLI_ROUTE_H
 
-#include <stdbool.h>
-
 #include "core/address.h"
 
 /* Both ends as numbers, without ports. */

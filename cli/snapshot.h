@@ -4,7 +4,6 @@
 #define FLOTILLA_CLI_SNAPSHOT_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "cli/fetch.h"

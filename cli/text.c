@@ -10,7 +10,7 @@
 
 const char *cli_program = "flotilla";
 
-_Thread_local bool cli_quiet;
+thread_local bool cli_quiet;
 
 _Atomic bool cli_shows_progress;
 

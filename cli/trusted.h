@@ -12,7 +12,6 @@
 #ifndef FLOTILLA_CLI_TRUSTED_H
 #define FLOTILLA_CLI_TRUSTED_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "core/nodefile.h"

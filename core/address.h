@@ -2,8 +2,6 @@
 #ifndef FLOTILLA_ADDRESS_H
 #define FLOTILLA_ADDRESS_H
 
-#include <stdbool.h>
-
 #define ADDRESS_MAX 255
 
 /* Split it; host and port (in decimal, 1 to 65535, without leading zeros) get

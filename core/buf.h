@@ -6,7 +6,6 @@
 #ifndef FLOTILLA_BUF_H
 #define FLOTILLA_BUF_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -10,7 +10,6 @@
 #ifndef FLOTILLA_CLIENT_H
 #define FLOTILLA_CLIENT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/wire.h"

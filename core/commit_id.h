@@ -16,7 +16,6 @@
 #ifndef FLOTILLA_COMMIT_ID_H
 #define FLOTILLA_COMMIT_ID_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/posfile.h"

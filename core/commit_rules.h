@@ -38,7 +38,6 @@
 #ifndef FLOTILLA_COMMIT_RULES_H
 #define FLOTILLA_COMMIT_RULES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define COMMIT_BATCH_MAX 64

@@ -13,7 +13,6 @@
 #ifndef FLOTILLA_DB_NAME_H
 #define FLOTILLA_DB_NAME_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #define DB_NAME_MAX 200

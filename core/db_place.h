@@ -2,7 +2,6 @@
 #ifndef FLOTILLA_DB_PLACE_H
 #define FLOTILLA_DB_PLACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/stat.h>
 

@@ -2,7 +2,6 @@
 #ifndef FLOTILLA_DIRFILE_H
 #define FLOTILLA_DIRFILE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/stat.h>
 #include <sys/types.h>

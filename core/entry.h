@@ -74,7 +74,6 @@
 #ifndef FLOTILLA_ENTRY_H
 #define FLOTILLA_ENTRY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -23,8 +23,8 @@
 #define FILE_BYTES 4096
 #define LINE_AT FILE_BYTES
 
-_Static_assert(BATON_AT + sizeof(struct baton) <= FORECASTS_AT, "the baton fits");
-_Static_assert(FORECASTS_AT + sizeof(struct forecasts) <= FILE_BYTES, "the forecasts fit");
+static_assert(BATON_AT + sizeof(struct baton) <= FORECASTS_AT, "the baton fits");
+static_assert(FORECASTS_AT + sizeof(struct forecasts) <= FILE_BYTES, "the forecasts fit");
 
 static const char magic[8] = {'F', 'L', 'O', 'F', 'E', 'N', 'C', '1'};
 

@@ -27,7 +27,6 @@
 #define FLOTILLA_FENCE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The files that a grant is for. Its wal-index has the grant as its tag (core/wal.h). */

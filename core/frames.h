@@ -14,7 +14,6 @@
 #ifndef FLOTILLA_FRAMES_H
 #define FLOTILLA_FRAMES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

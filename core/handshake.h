@@ -36,7 +36,6 @@
 #ifndef FLOTILLA_HANDSHAKE_H
 #define FLOTILLA_HANDSHAKE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/wire.h"

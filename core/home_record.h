@@ -9,8 +9,6 @@
 #ifndef FLOTILLA_HOME_RECORD_H
 #define FLOTILLA_HOME_RECORD_H
 
-#include <stdbool.h>
-
 #define HOME_RECORD_FILE "flotilla.id.home"
 #define FORK_DATA_FLAG "--fork-data" /* of flotillad: daemon/fork.h */
 #define LEAVE_DATA_FLAG "--leave-data" /* daemon/leave.h */

@@ -3,7 +3,6 @@
 #ifndef FLOTILLA_LIFE_H
 #define FLOTILLA_LIFE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct life

@@ -13,7 +13,6 @@
 #ifndef FLOTILLA_LOCAL_FILES_H
 #define FLOTILLA_LOCAL_FILES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define LOCAL_FILES_MAX 32

@@ -14,7 +14,6 @@
 #ifndef FLOTILLA_MOMENT_H
 #define FLOTILLA_MOMENT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/position.h"

@@ -4,7 +4,6 @@
 #ifndef FLOTILLA_NAME_LIST_H
 #define FLOTILLA_NAME_LIST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 struct name_list

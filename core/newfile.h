@@ -16,8 +16,6 @@
 #ifndef FLOTILLA_NEWFILE_H
 #define FLOTILLA_NEWFILE_H
 
-#include <stdbool.h>
-
 #define NEWFILE_QUIET_MS 1000
 #define NEWFILE_WANTED_MS 20 /* cp gets from one file of a folder to the next */
 #define NEWFILE_HOLLOW_MS 15000 /* unchanged for so long, it is meant to be hollow */

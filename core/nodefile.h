@@ -25,7 +25,6 @@
 #ifndef FLOTILLA_NODEFILE_H
 #define FLOTILLA_NODEFILE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

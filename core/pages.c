@@ -2,7 +2,6 @@
 #include "core/pages.h"
 
 #include <lz4.h>
-#include <stdbool.h>
 #include <string.h>
 
 #include "core/error.h"

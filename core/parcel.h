@@ -10,7 +10,6 @@
 #define FLOTILLA_PARCEL_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

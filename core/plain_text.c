@@ -1,7 +1,6 @@
 /* See plain_text.h. */
 #include "core/plain_text.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 

@@ -41,7 +41,7 @@
 #define SEED 1
 #define SUMS_MAX 5 /* of all hashes, a millisecond apart, while a commit is changing them */
 
-_Static_assert(sizeof(struct pos_slot) == SLOT_CHECK_AT, "as drawn");
+static_assert(sizeof(struct pos_slot) == SLOT_CHECK_AT, "as drawn");
 
 struct stored_origin
 {
@@ -55,7 +55,7 @@ struct stored_entry
     uint64_t check;
 };
 
-_Static_assert(ORIGIN_AT + sizeof(struct stored_origin) == ENTRY_AT, "as drawn");
+static_assert(ORIGIN_AT + sizeof(struct stored_origin) == ENTRY_AT, "as drawn");
 
 static const char magic[8] = {'F', 'L', 'O', 'P', 'O', 'S', '0', '1'};
 

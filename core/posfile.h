@@ -74,7 +74,6 @@
 #ifndef FLOTILLA_POSFILE_H
 #define FLOTILLA_POSFILE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

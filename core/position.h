@@ -6,7 +6,6 @@
 #ifndef FLOTILLA_POSITION_H
 #define FLOTILLA_POSITION_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -23,7 +23,6 @@
 #ifndef FLOTILLA_PROGRAM_H
 #define FLOTILLA_PROGRAM_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define PROGRAM_NAME_MAX 63

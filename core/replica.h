@@ -35,7 +35,6 @@
 #ifndef FLOTILLA_REPLICA_H
 #define FLOTILLA_REPLICA_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -10,8 +10,6 @@
 #ifndef FLOTILLA_REPLICA_XATTR_H
 #define FLOTILLA_REPLICA_XATTR_H
 
-#include <stdbool.h>
-
 /* By path: closing a descriptor of a database drops its locks. False, with errno: the
  * file system has no attributes, or the file is not ours to write. */
 bool replica_xattr_set(const char *path);

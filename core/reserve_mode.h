@@ -5,8 +5,6 @@
 #ifndef FLOTILLA_RESERVE_MODE_H
 #define FLOTILLA_RESERVE_MODE_H
 
-#include <stdbool.h>
-
 #define RESERVE_FILE "flotilla.id.reserve"
 
 enum reserve_mode { RESERVE_AUTO, RESERVE_ALWAYS, RESERVE_OFF };

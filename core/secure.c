@@ -11,7 +11,7 @@
 #define EXTRA_BYTES crypto_secretstream_xchacha20poly1305_ABYTES
 #define LENGTH_BYTES 2
 
-_Static_assert(PUBLIC_BYTES == 32 && MAC_BYTES == 32, "a proof is a public key and a hash");
+static_assert(PUBLIC_BYTES == 32 && MAC_BYTES == 32, "a proof is a public key and a hash");
 
 /* With the key, of what was said and the public key that follows. */
 static void prove(const struct secure *s, const uint8_t *answer, const uint8_t *public_key,

@@ -16,7 +16,6 @@
 #ifndef FLOTILLA_SECURE_H
 #define FLOTILLA_SECURE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

@@ -5,8 +5,6 @@
 #ifndef FLOTILLA_SETTING_LINES_H
 #define FLOTILLA_SETTING_LINES_H
 
-#include <stdbool.h>
-
 #define SETTING_LINES_FILE "flotilla.id.settings" /* for a node's start, before it has replayed the log */
 #define SETTING_LINES_BYTES 4096
 #define SETTING_CHANGE_BYTES 576

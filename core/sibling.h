@@ -3,7 +3,6 @@
 #define FLOTILLA_SIBLING_H
 
 #include <limits.h>
-#include <stdbool.h>
 
 /* The absolute path of the file in the first of the folders that has it, with that permission (R_OK, X_OK).
  * folders end with NULL; a relative one counts from this program's. False: none has it, and path is as it was. */

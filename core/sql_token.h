@@ -4,8 +4,6 @@
 #ifndef FLOTILLA_SQL_TOKEN_H
 #define FLOTILLA_SQL_TOKEN_H
 
-#include <stdbool.h>
-
 bool sql_token_is_blank(const char *p);
 
 /* The quote that closes the token; 0 if it is not quoted. */

@@ -3,8 +3,6 @@
 #ifndef FLOTILLA_TEXTFILE_H
 #define FLOTILLA_TEXTFILE_H
 
-#include <stdbool.h>
-
 #define TEXTFILE_ERROR_BYTES 1024
 
 /* Its text as UTF-8, each line ended by LF; malloc'd. NULL: error is a line that names file and

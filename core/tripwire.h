@@ -7,7 +7,6 @@
 #ifndef FLOTILLA_TRIPWIRE_H
 #define FLOTILLA_TRIPWIRE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* All zeros: not set. */

@@ -120,7 +120,7 @@ uint32_t wal_lock_page(uint32_t page_size)
 #define ATTEMPTED_WORD 32
 #define FIRST_WORD 34 /* of region 0's page numbers: 136 bytes */
 
-_Static_assert(sizeof(struct wal_index_hdr) == 48, "as SQLite lays it out");
+static_assert(sizeof(struct wal_index_hdr) == 48, "as SQLite lays it out");
 
 static uint32_t load_word(wal_region *p, size_t i)
 {

@@ -33,7 +33,6 @@
 #ifndef FLOTILLA_WAL_H
 #define FLOTILLA_WAL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -62,7 +62,7 @@ void wire_get_str(struct cursor *c, wire_str out)
     }
 #define M(NAME, member, number)                            \
     case MSG_##NAME: {                                     \
-        __typeof__(&m->member) body = &m->member;          \
+        typeof(&m->member) body = &m->member;          \
         WIRE_##NAME(F)                                     \
         break;                                             \
     }
@@ -125,7 +125,7 @@ uint16_t wire_get_version(const uint8_t *message)
 #define F(type, name) GET_##type(&c, body->name);
 #define M(NAME, member, number)                            \
     case MSG_##NAME: {                                     \
-        __typeof__(&m->member) body = &m->member;          \
+        typeof(&m->member) body = &m->member;          \
         WIRE_##NAME(F)                                     \
         break;                                             \
     }

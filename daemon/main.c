@@ -125,7 +125,7 @@ static int choose_sqlite(const struct settings *s)
                : settings_fail("%s", why);
 }
 
-static _Noreturn void exit_after_output(int code)
+[[noreturn]] static void exit_after_output(int code)
 {
     fflush(stdout);
     _exit(code);

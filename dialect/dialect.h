@@ -6,7 +6,6 @@
 #define FLOTILLA_DIALECT_H
 
 #include <sqlite3.h>
-#include <stdbool.h>
 
 #define DIALECT_WHY_BYTES 256
 #define DIALECT_ADVICE_FOR_COMMANDS \

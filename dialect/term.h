@@ -5,8 +5,6 @@
 #ifndef FLOTILLA_TERM_H
 #define FLOTILLA_TERM_H
 
-#include <stdbool.h>
-
 struct term
 {
     const char *start, *end;

@@ -3,7 +3,6 @@
 #ifndef FLOTILLA_EXT_CHECKPOINT_H
 #define FLOTILLA_EXT_CHECKPOINT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/wire.h"

@@ -24,7 +24,7 @@
 #define WAL_AGAIN_MS 200    /* between two attempts at that */
 #define LEVEL_ATTEMPTS 3
 
-static _Thread_local bool inside;
+static thread_local bool inside;
 
 bool failover_inside(void)
 {

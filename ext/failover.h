@@ -31,7 +31,6 @@
 #ifndef FLOTILLA_EXT_FAILOVER_H
 #define FLOTILLA_EXT_FAILOVER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/wire.h"

@@ -43,7 +43,7 @@
 
 struct host_sqlite
 {
-#define HOST_MEMBER(name) __typeof__(((sqlite3_api_routines *)0)->name) name;
+#define HOST_MEMBER(name) typeof(((sqlite3_api_routines *)0)->name) name;
     HOST_ROUTINES(HOST_MEMBER)
     HOST_MUTEX_ROUTINES(HOST_MEMBER)
     HOST_ROUTINES_3_39(HOST_MEMBER)

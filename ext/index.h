@@ -21,7 +21,6 @@
 #ifndef FLOTILLA_EXT_INDEX_H
 #define FLOTILLA_EXT_INDEX_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

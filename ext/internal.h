@@ -56,7 +56,6 @@
 #include "ext/host_sqlite.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/fence.h"

@@ -16,10 +16,10 @@ struct parts
 };
 
 /* Its wal-index has one new copy of the header. SQLite is still in the same COMMIT, on this thread. */
-static _Thread_local struct replicated *half_hidden;
+static thread_local struct replicated *half_hidden;
 
 /* SQLite has made one for the COMMIT under way, and will ignore errors in its second phase. */
-static _Thread_local bool has_super_journal;
+static thread_local bool has_super_journal;
 
 static bool is_staged(const struct replicated *r)
 {

@@ -21,8 +21,6 @@
 #ifndef FLOTILLA_EXT_JOINT_H
 #define FLOTILLA_EXT_JOINT_H
 
-#include <stdbool.h>
-
 struct replicated;
 
 /* SQLite asks for the write lock. */

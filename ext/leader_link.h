@@ -41,7 +41,6 @@
 #define FLOTILLA_EXT_LEADER_LINK_H
 
 #include <netdb.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/commit_rules.h"

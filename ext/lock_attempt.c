@@ -90,7 +90,7 @@ bool lock_retry(struct replicated *r, int pause_ms)
 /* ---- The busy handler ---------------------------------------------------- */
 
 /* The thread is using up a busy handler: its sleeps are skipped. */
-static _Thread_local bool draining;
+static thread_local bool draining;
 
 bool lock_skip_sleep(void)
 {

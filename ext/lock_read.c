@@ -176,7 +176,7 @@ static int confirm_schema(struct replicated *r)
 }
 
 /* Of the thread, not of the file: others that share its cache go on confirming their reads. */
-static _Thread_local bool reads_schema;
+static thread_local bool reads_schema;
 
 int lock_confirm_read(struct replicated *r)
 {
@@ -239,7 +239,7 @@ static int confirm_before_lock(struct replicated *r)
 
 /* SQLite pauses before its sixth attempt and all later ones, longer each time. Where others
  * commit all the time, the header that it has read after a pause is an old one, too. */
-static _Thread_local bool needs_no_pause;
+static thread_local bool needs_no_pause;
 
 bool lock_skip_pause(void)
 {

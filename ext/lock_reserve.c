@@ -25,7 +25,7 @@
 #define OWN_THREAD_MS 250 /* behind a connection that may be waiting for this very call */
 
 /* The address of this one also identifies the thread. */
-static _Thread_local int64_t guessed_at;
+static thread_local int64_t guessed_at;
 
 /* ---- Other connections of this process ------------------------------------------------- */
 

@@ -15,7 +15,6 @@
 #ifndef FLOTILLA_EXT_PAGE_CHECK_H
 #define FLOTILLA_EXT_PAGE_CHECK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/buf.h"

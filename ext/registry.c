@@ -50,7 +50,7 @@ void registry_remove(struct replicated *r)
 /* ---- The owner of a WAL or a journal ------------------------------------------------ */
 
 /* SQLite locks the database before it opens what belongs to it. */
-static _Thread_local uint64_t last_used;
+static thread_local uint64_t last_used;
 
 void registry_note_use(const struct replicated *r)
 {

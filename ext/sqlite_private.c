@@ -189,7 +189,7 @@ static void learn(void)
 void connection_learn(void)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
-    static _Thread_local bool is_learning; /* an application may load us for each connection */
+    static thread_local bool is_learning; /* an application may load us for each connection */
 
     if (!is_learning) {
         is_learning = true;

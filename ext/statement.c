@@ -12,7 +12,7 @@ struct listing
     bool writes;
 };
 
-static _Thread_local bool is_listing;
+static thread_local bool is_listing;
 
 bool statement_is_being_listed(void)
 {

@@ -26,7 +26,6 @@
 #ifndef FLOTILLA_EXT_TRANSACTION_H
 #define FLOTILLA_EXT_TRANSACTION_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/commit_rules.h"

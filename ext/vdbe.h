@@ -2,8 +2,6 @@
 #ifndef FLOTILLA_EXT_VDBE_H
 #define FLOTILLA_EXT_VDBE_H
 
-#include <stdbool.h>
-
 #include "ext/host_sqlite.h"
 
 #define VDBE_SCRATCH_TABLE "CREATE TABLE t(v UNIQUE, parent REFERENCES t(v) DEFERRABLE INITIALLY DEFERRED)"

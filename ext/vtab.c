@@ -271,7 +271,7 @@ static int vtab_disconnect(sqlite3_vtab *v)
 }
 
 /* SQLite asks for a plan while it prepares a statement. */
-static _Thread_local const sqlite3_vtab *planned;
+static thread_local const sqlite3_vtab *planned;
 
 const void *vtab_planned(void)
 {

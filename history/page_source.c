@@ -22,7 +22,7 @@ static sqlite3_vfs vfs, *temp_vfs;
 static const char *temp_vfs_name;
 
 /* Not passed in the file's name, where ATTACH could forge it. */
-static _Thread_local const struct page_source *connecting;
+static thread_local const struct page_source *connecting;
 
 /* ---- The file ------------------------------------------------------------------------------ */
 

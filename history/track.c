@@ -20,7 +20,7 @@
 #define SLASH '\x1f'   /* no database's name has it */
 #define NAME_BYTES 64
 
-_Static_assert(1 + DB_NAME_MAX <= NAME_MAX, "every database has a folder");
+static_assert(1 + DB_NAME_MAX <= NAME_MAX, "every database has a folder");
 
 static const char *const endings[] = {"start", "log", "ltx", "hashes",
                                       "digest", "parcel", "life", "jump", "wait", "gap", "join", "drop"};

@@ -26,7 +26,7 @@ static bool is_needed(const struct keeper *k)
     return getppid() == k->pid && !k->page->has_ended && !k->page->is_stopped;
 }
 
-static _Noreturn void become_check(const struct keeper *k, int errors)
+[[noreturn]] static void become_check(const struct keeper *k, int errors)
 {
     int nothing = open("/dev/null", O_RDWR | O_CLOEXEC);
 
@@ -107,7 +107,7 @@ static void tell(const struct keeper *k, const struct outcome *o)
     }
 }
 
-static _Noreturn void keep_checking(const struct keeper *k)
+[[noreturn]] static void keep_checking(const struct keeper *k)
 {
     struct outcome last = {.failure = "has not run"};
 

@@ -2,8 +2,6 @@
 #ifndef FLOTILLA_RUNNER_DESCENDANTS_H
 #define FLOTILLA_RUNNER_DESCENDANTS_H
 
-#include <stdbool.h>
-
 bool descendants_include(int pid);
 
 /* A process that starts or loses its parent meanwhile may be missed. Returns a process that this one is not

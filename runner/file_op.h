@@ -12,7 +12,6 @@
 
 #include <fcntl.h>
 #include <limits.h>
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* Results other than 0 and an errno. They fit into an exit code. */

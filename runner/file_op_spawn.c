@@ -26,7 +26,7 @@
 
 struct spawn
 {
-    _Alignas(16) char stacks[2][STACK_BYTES];
+    alignas(16) char stacks[2][STACK_BYTES];
     const char *const *argv;
     char *envp[VARIABLES_MAX + 1];
 };

@@ -6,8 +6,6 @@
 #ifndef FLOTILLA_RUNNER_FILTER_H
 #define FLOTILLA_RUNNER_FILTER_H
 
-#include <stdbool.h>
-
 /* In the upper half of a descriptor, which the kernel ignores: this call is not stopped. */
 #define FILTER_PASS 0x466c6f21u
 

@@ -55,6 +55,6 @@ int keeper_end(const struct keeper *k);
 void keeper_kill(struct keeper *k);
 
 /* In the keeper's child. */
-_Noreturn void supervise(struct keeper *k);
+[[noreturn]] void supervise(struct keeper *k);
 
 #endif

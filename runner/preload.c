@@ -28,7 +28,7 @@
 #define OLDEST_SQLITE 3037000 /* for the extension; an older one goes by seccomp */
 
 /* The function of that name in a library, as ISO C allows it. */
-#define FIND(library, name) ((union { void *p; __typeof__(&(name)) f; }){dlsym(library, #name)}.f)
+#define FIND(library, name) ((union { void *p; typeof(&(name)) f; }){dlsym(library, #name)}.f)
 
 /* ---- The shared libsqlite3 ----------------------------------------------------------------- */
 
@@ -36,7 +36,7 @@ static void load_extension(void *library)
 {
     static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
     /* The extension opens connections, too. */
-    static _Thread_local bool is_loading __attribute__((tls_model("initial-exec")));
+    static thread_local bool is_loading __attribute__((tls_model("initial-exec")));
     static _Atomic bool is_done;
     const char *path = getenv(RUN_EXTENSION_VARIABLE);
     sqlite3 *db = NULL;
@@ -123,7 +123,7 @@ static int lock(int fd, int command, const struct flock *l)
 }
 
 #if defined __x86_64__ || defined __aarch64__
-static __typeof__(&fcntl) real;
+static typeof(&fcntl) real;
 
 /* Not at the first call, which may be a signal handler's. */
 __attribute__((constructor)) static void find_real(void)

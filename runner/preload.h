@@ -6,27 +6,26 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 
 /* Declares real_NAME(), which returns the next function of that name. That is found early, because
  * the first call may be a signal handler's. */
 #define REAL(name)                                                                             \
-    static __typeof__(&(name)) real_##name(void)                                               \
+    static typeof(&(name)) real_##name(void)                                               \
     {                                                                                          \
         static void *_Atomic found;                                                            \
                                                                                                \
         if (found == NULL) {                                                                   \
             found = dlsym(RTLD_NEXT, #name);                                                   \
         }                                                                                      \
-        return (union { void *p; __typeof__(&(name)) f; }){found}.f;                           \
+        return (union { void *p; typeof(&(name)) f; }){found}.f;                           \
     }                                                                                          \
     __attribute__((constructor)) static void find_##name(void)                                 \
     {                                                                                          \
         (void)real_##name();                                                                   \
     }
-#define ALSO_64(name) __typeof__(name##64) name##64 __attribute__((alias(#name)))
+#define ALSO_64(name) typeof(name##64) name##64 __attribute__((alias(#name)))
 
 static inline bool path_of(int dir, const char *name, char out[PATH_MAX])
 {

@@ -222,7 +222,7 @@ ALSO_64(open);
 
 /* The names that programs use which were built with _FORTIFY_SOURCE. */
 #define FORTIFIED(name, function) \
-    __typeof__(function) fortified_##name __asm__("__" #name "_2") \
+    typeof(function) fortified_##name __asm__("__" #name "_2") \
         __attribute__((alias(#function), nonnull))
 FORTIFIED(open, open);
 FORTIFIED(open64, open);

@@ -110,7 +110,7 @@ __attribute__((noinline)) static void add_wal(int dir, const char *name, struct 
 /* Returns rc, the result of the call that has filled st. A daemon may run under `flotilla run`, too. */
 static int with_wal(int rc, int dir, const char *name, struct stat *st)
 {
-    static _Thread_local bool is_adding __attribute__((tls_model("initial-exec")));
+    static thread_local bool is_adding __attribute__((tls_model("initial-exec")));
 
     if (rc == 0 && S_ISREG(st->st_mode) && st->st_size > 0 && st->st_size % PAGE_SIZE_LEAST == 0 &&
         !is_adding && !is_sqlite_shell() && strcmp(program_invocation_short_name, "flotillad") != 0) {
@@ -158,7 +158,7 @@ static int serve_fstatat(int dir, const char *name, struct stat *st, int flags)
         return serve_##function arguments;                                                     \
     }                                                                                          \
     ALSO_64(function);                                                                         \
-    __typeof__(old_##function) old_##function##64 __asm__(old "64") __attribute__((alias(old)))
+    typeof(old_##function) old_##function##64 __asm__(old "64") __attribute__((alias(old)))
 /* NOLINTEND(bugprone-macro-parentheses) */
 
 SERVED(stat, "__xstat", (name, st), const char *name, struct stat *st);

@@ -15,8 +15,6 @@
 #ifndef FLOTILLA_RUNNER_RUN_H
 #define FLOTILLA_RUNNER_RUN_H
 
-#include <stdbool.h>
-
 #define RUN_EXTENSION_VARIABLE "FLOTILLA_RUN_EXTENSION" /* what preload.c loads */
 #define RUN_FILTER_VARIABLE "FLOTILLA_RUN_FILTER"       /* there is a supervisor already */
 #define RUN_COMMAND_VARIABLE "FLOTILLA_RUN_COMMAND"     /* run.command */

@@ -67,7 +67,7 @@ static bool begin_to_serve(const struct keeper *k)
     return tether_keeper(k->sockets[1]);
 }
 
-static _Noreturn void become_program(const struct keeper *k, pid_t parent)
+[[noreturn]] static void become_program(const struct keeper *k, pid_t parent)
 {
     int status;
 

@@ -47,7 +47,7 @@ static bool is_tethered(pid_t pid)
 static bool send_copies(int trigger)
 {
     int copies[] = {trigger, calls_listener()};
-    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof copies)] = {0};
+    alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof copies)] = {0};
     struct msghdr m = {.msg_iov = &(struct iovec){&(char){0}, 1}, .msg_iovlen = 1,
                        .msg_control = control, .msg_controllen = sizeof control};
     struct cmsghdr *header = CMSG_FIRSTHDR(&m);

@@ -10,7 +10,6 @@
 #ifndef FLOTILLA_BUNDLE_H
 #define FLOTILLA_BUNDLE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -13,7 +13,6 @@
 #ifndef FLOTILLA_DENYLIST_H
 #define FLOTILLA_DENYLIST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

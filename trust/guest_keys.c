@@ -26,7 +26,7 @@
 #define GROUP_WRITES (S_IRGRP | S_IWGRP)
 #define ANY_GROUP ((gid_t)-1)
 
-_Static_assert(TEXT_BYTES == DB_KEY_BYTES, "a key is told from users' files by its size");
+static_assert(TEXT_BYTES == DB_KEY_BYTES, "a key is told from users' files by its size");
 
 /* ---- Databases ------------------------------------------------------------------------------- */
 

@@ -11,7 +11,6 @@
 #define FLOTILLA_GUEST_KEYS_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/db_name.h"

@@ -22,7 +22,7 @@ enum { AT_ID = 1, AT_END = 5, AT_PIN = 13, AT_PROOF = 45, TAIL_BYTES = 77 };
 
 #define RAW_BYTES (INVITATION_ADDRESSES_MAX + TAIL_BYTES)
 
-_Static_assert(PREFIX_BYTES + RAW_BYTES * 4 / 3 + 2 < INVITATION_BYTES, "the longest invitation fits");
+static_assert(PREFIX_BYTES + RAW_BYTES * 4 / 3 + 2 < INVITATION_BYTES, "the longest invitation fits");
 
 static bool prove(const uint8_t secret[SECRET_BYTES], const uint8_t *raw, size_t n,
                   uint8_t proof[INVITATION_HASH_BYTES])

@@ -16,7 +16,6 @@
 #ifndef FLOTILLA_INVITATION_H
 #define FLOTILLA_INVITATION_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "trust/secret.h"

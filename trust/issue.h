@@ -7,7 +7,6 @@
 #ifndef FLOTILLA_ISSUE_H
 #define FLOTILLA_ISSUE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,8 +6,6 @@
 #ifndef FLOTILLA_SCOPE_H
 #define FLOTILLA_SCOPE_H
 
-#include <stdbool.h>
-
 #include "core/db_name.h"
 
 #define SCOPE_BYTES_MAX 600

@@ -6,7 +6,7 @@
 
 #include "core/buf.h"
 
-_Static_assert(SECRET_BYTES == crypto_kdf_KEYBYTES && SECRET_BYTES == crypto_auth_KEYBYTES,
+static_assert(SECRET_BYTES == crypto_kdf_KEYBYTES && SECRET_BYTES == crypto_auth_KEYBYTES,
                "libsodium's keys are as long");
 
 enum purpose { FOR_TOKENS = 1, FOR_GUESTS = 2, FOR_INVITATIONS = 3, FOR_FINGERPRINT = 4 };

@@ -61,7 +61,7 @@ static size_t print_claim(const struct token *t, char out[TOKEN_BYTES])
     size_t n = (size_t)snprintf(out, TOKEN_BYTES, "%s.%s.%" PRIu32, role_names[t->role], t->name,
                                 t->last_day);
 
-    _Static_assert(SCOPE_BYTES_MAX * 4 / 3 + 128 < TOKEN_BYTES, "the longest token fits");
+    static_assert(SCOPE_BYTES_MAX * 4 / 3 + 128 < TOKEN_BYTES, "the longest token fits");
     if (scope_is_limited(&t->scope)) {
         out[n++] = '.';
         sodium_bin2base64(out + n, TOKEN_BYTES - n, (const uint8_t *)t->scope.text,

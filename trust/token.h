@@ -12,7 +12,6 @@
 #ifndef FLOTILLA_TOKEN_H
 #define FLOTILLA_TOKEN_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "trust/scope.h"

@@ -10,7 +10,6 @@
 #ifndef FLOTILLA_HISTORY_CHECK_H
 #define FLOTILLA_HISTORY_CHECK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "attack/history/history.h"

@@ -8,7 +8,6 @@
 #ifndef FLOTILLA_HISTORY_GRAPH_H
 #define FLOTILLA_HISTORY_GRAPH_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -38,7 +38,6 @@
 #define FLOTILLA_HISTORY_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

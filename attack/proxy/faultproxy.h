@@ -7,7 +7,6 @@
 #ifndef FLOTILLA_FAULTPROXY_H
 #define FLOTILLA_FAULTPROXY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

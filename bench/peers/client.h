@@ -3,7 +3,6 @@
 #ifndef FLOTILLA_BENCH_PEERS_CLIENT_H
 #define FLOTILLA_BENCH_PEERS_CLIENT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdlib.h>
 

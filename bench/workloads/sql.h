@@ -2,8 +2,6 @@
 #ifndef FLOTILLA_BENCH_WORKLOADS_SQL_H
 #define FLOTILLA_BENCH_WORKLOADS_SQL_H
 
-#include <stdbool.h>
-
 enum { SQL_CONNECTIONS = 3, SQL_ROWS = 32, SQL_COLUMNS = 3 };
 
 /* The beginning of the last result. */

@@ -9,7 +9,6 @@
 #ifndef FLOTILLA_CLI_CSV_H
 #define FLOTILLA_CLI_CSV_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 enum csv_result {

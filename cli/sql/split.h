@@ -6,7 +6,6 @@
 #ifndef FLOTILLA_CLI_SQL_SPLIT_H
 #define FLOTILLA_CLI_SQL_SPLIT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "core/sql_token.h"

@@ -9,7 +9,6 @@
 #ifndef FLOTILLA_CHANNEL_H
 #define FLOTILLA_CHANNEL_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 #include <uv.h>
 

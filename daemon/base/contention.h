@@ -8,7 +8,6 @@
 #ifndef FLOTILLA_CONTENTION_H
 #define FLOTILLA_CONTENTION_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define CONTENTION_SECONDS 10 /* that are remembered */

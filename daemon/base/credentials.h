@@ -12,7 +12,6 @@
 #define FLOTILLA_CREDENTIALS_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <sys/stat.h>
 #include <uv.h>
 

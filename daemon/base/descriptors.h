@@ -3,8 +3,6 @@
 #ifndef FLOTILLA_DESCRIPTORS_H
 #define FLOTILLA_DESCRIPTORS_H
 
-#include <stdbool.h>
-
 #include "daemon/base/settings.h"
 
 /* At the start of the process, which may open as many as its hard limit says then. One line

@@ -7,7 +7,6 @@
 #ifndef FLOTILLA_EVENTS_H
 #define FLOTILLA_EVENTS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/db_name.h"

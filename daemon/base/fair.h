@@ -16,7 +16,6 @@
 #ifndef FLOTILLA_FAIR_H
 #define FLOTILLA_FAIR_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/socket.h>
 

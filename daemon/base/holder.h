@@ -2,7 +2,6 @@
 #ifndef FLOTILLA_HOLDER_H
 #define FLOTILLA_HOLDER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/wire.h"

@@ -6,7 +6,6 @@
 #ifndef FLOTILLA_LINK_H
 #define FLOTILLA_LINK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <uv.h>
 

@@ -18,7 +18,6 @@
 #include <poll.h>
 #include <stdarg.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -164,8 +163,8 @@ static char escape_of(char c)
 
 const char *log_quote(const char *s)
 {
-    static _Thread_local char buffers[QUOTE_BUFFERS][QUOTE_MAX_BYTES];
-    static _Thread_local unsigned turn;
+    static thread_local char buffers[QUOTE_BUFFERS][QUOTE_MAX_BYTES];
+    static thread_local unsigned turn;
     char *out = buffers[turn++ % QUOTE_BUFFERS];
     size_t n = 0;
 

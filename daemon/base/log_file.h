@@ -4,7 +4,6 @@
 #ifndef FLOTILLA_LOG_FILE_H
 #define FLOTILLA_LOG_FILE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Before other threads exist. Without it, or if no thread can be started, callers do the writing. */

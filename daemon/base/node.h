@@ -30,7 +30,6 @@
 #define FLOTILLA_NODE_H
 
 #include <raft.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <time.h>
 #include <uv.h>

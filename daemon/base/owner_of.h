@@ -2,7 +2,6 @@
 #ifndef FLOTILLA_OWNER_OF_H
 #define FLOTILLA_OWNER_OF_H
 
-#include <stdbool.h>
 #include <sys/socket.h>
 #include <sys/types.h>
 

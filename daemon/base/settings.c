@@ -133,7 +133,7 @@ const struct setting settings_table[] = {
     {"log-level", LEVEL, AT(log_level), 0, "info", 0, 0,
      "error, warn, info or debug", LIVE},
 };
-_Static_assert(sizeof settings_table / sizeof settings_table[0] == N_SETTINGS,
+static_assert(sizeof settings_table / sizeof settings_table[0] == N_SETTINGS,
                "N_SETTINGS is the number of lines");
 
 /* Flags that are not settings; their values follow the settings' numbers. */

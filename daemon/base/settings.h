@@ -7,7 +7,6 @@
 #ifndef FLOTILLA_SETTINGS_H
 #define FLOTILLA_SETTINGS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

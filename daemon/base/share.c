@@ -10,7 +10,7 @@ struct source source_of_name(const char *name)
     static const unsigned char key[crypto_shorthash_KEYBYTES];
     struct source s = {.kind = SOURCE_NAME};
 
-    _Static_assert(sizeof s.id == crypto_shorthash_BYTES, "the hash fills the id");
+    static_assert(sizeof s.id == crypto_shorthash_BYTES, "the hash fills the id");
     crypto_shorthash((unsigned char *)&s.id, (const unsigned char *)name, strlen(name), key);
     return s;
 }

@@ -8,7 +8,6 @@
 #ifndef FLOTILLA_USER_H
 #define FLOTILLA_USER_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "trust/token.h"

@@ -6,7 +6,6 @@
 #ifndef FLOTILLA_WORKER_H
 #define FLOTILLA_WORKER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <time.h>

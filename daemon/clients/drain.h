@@ -48,7 +48,6 @@
 #ifndef FLOTILLA_DRAIN_H
 #define FLOTILLA_DRAIN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -7,7 +7,6 @@
 #ifndef FLOTILLA_SESSION_H
 #define FLOTILLA_SESSION_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

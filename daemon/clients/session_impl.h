@@ -5,7 +5,6 @@
 #ifndef FLOTILLA_SESSION_IMPL_H
 #define FLOTILLA_SESSION_IMPL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <uv.h>
 

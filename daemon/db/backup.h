@@ -28,7 +28,6 @@
 #ifndef FLOTILLA_BACKUP_H
 #define FLOTILLA_BACKUP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

@@ -8,7 +8,6 @@
 #ifndef FLOTILLA_CATALOG_H
 #define FLOTILLA_CATALOG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/commit_id.h"

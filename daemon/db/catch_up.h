@@ -4,7 +4,6 @@
 #ifndef FLOTILLA_CATCH_UP_H
 #define FLOTILLA_CATCH_UP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct db;

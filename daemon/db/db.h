@@ -21,7 +21,6 @@
 #define FLOTILLA_DB_H
 
 #include <assert.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <uv.h>
 

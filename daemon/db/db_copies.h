@@ -13,7 +13,6 @@
 #ifndef FLOTILLA_DB_COPIES_H
 #define FLOTILLA_DB_COPIES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -7,8 +7,6 @@
 #ifndef FLOTILLA_DB_DAMAGE_H
 #define FLOTILLA_DB_DAMAGE_H
 
-#include <stdbool.h>
-
 struct db;
 
 enum db_damage {

@@ -13,8 +13,6 @@
 #ifndef FLOTILLA_DB_OWNER_H
 #define FLOTILLA_DB_OWNER_H
 
-#include <stdbool.h>
-
 struct db;
 
 enum db_owner {

@@ -12,7 +12,6 @@
 #ifndef FLOTILLA_DB_SLEEP_H
 #define FLOTILLA_DB_SLEEP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct db_row;

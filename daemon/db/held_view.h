@@ -7,7 +7,6 @@
 #ifndef FLOTILLA_HELD_VIEW_H
 #define FLOTILLA_HELD_VIEW_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/replica.h"

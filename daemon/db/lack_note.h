@@ -8,8 +8,6 @@
 #ifndef FLOTILLA_LACK_NOTE_H
 #define FLOTILLA_LACK_NOTE_H
 
-#include <stdbool.h>
-
 #include "core/db_name.h"
 #include "core/position.h"
 

@@ -10,7 +10,6 @@
 #ifndef FLOTILLA_LOCKQ_H
 #define FLOTILLA_LOCKQ_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define LOCKQ_MAX 1024 /* waiters; more are refused: FLO_BUFFER_FULL */

@@ -23,7 +23,6 @@
 #ifndef FLOTILLA_NEW_FILES_H
 #define FLOTILLA_NEW_FILES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -10,7 +10,6 @@
 #ifndef FLOTILLA_PARCEL_REPLICATE_H
 #define FLOTILLA_PARCEL_REPLICATE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/parcel.h"

@@ -13,7 +13,6 @@
 #ifndef FLOTILLA_PARCELS_H
 #define FLOTILLA_PARCELS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/parcel.h"

@@ -15,7 +15,6 @@
 #ifndef FLOTILLA_RESYNC_H
 #define FLOTILLA_RESYNC_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/replica.h"

@@ -4,7 +4,6 @@
 #ifndef FLOTILLA_RESYNC_INTERNAL_H
 #define FLOTILLA_RESYNC_INTERNAL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/wire.h"

@@ -4,7 +4,6 @@
 #ifndef FLOTILLA_SCRUB_H
 #define FLOTILLA_SCRUB_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

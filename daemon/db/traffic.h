@@ -9,7 +9,6 @@
 #ifndef FLOTILLA_TRAFFIC_H
 #define FLOTILLA_TRAFFIC_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define TRAFFIC_CROWD 4

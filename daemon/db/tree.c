@@ -357,7 +357,7 @@ static void take_event(struct walk *w, const struct inotify_event *e)
 /* A few times the kernel's queue at most: others may make events faster than they are read. */
 static void take_events(struct walk *w)
 {
-    _Alignas(struct inotify_event) char bytes[65536];
+    alignas(struct inotify_event) char bytes[65536];
     ssize_t n;
 
     for (int i = 0; i < 64 && (n = read(w->tree->inotify, bytes, sizeof bytes)) > 0; i++) {

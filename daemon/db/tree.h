@@ -12,7 +12,6 @@
 #define FLOTILLA_TREE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/name_list.h"

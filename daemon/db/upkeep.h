@@ -3,7 +3,6 @@
 #ifndef FLOTILLA_UPKEEP_H
 #define FLOTILLA_UPKEEP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

@@ -11,8 +11,6 @@
 #ifndef FLOTILLA_ACCESS_H
 #define FLOTILLA_ACCESS_H
 
-#include <stdbool.h>
-
 #include "daemon/http/http_routes.h"
 
 /* What a client shows, from its Authorization header: Bearer, or Basic with any user name.

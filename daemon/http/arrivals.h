@@ -7,7 +7,6 @@
 #ifndef FLOTILLA_ARRIVALS_H
 #define FLOTILLA_ARRIVALS_H
 
-#include <stdbool.h>
 #include <sys/socket.h>
 #include <uv.h>
 

@@ -16,7 +16,7 @@
 
 #define INVITE_AGAIN "run 'flotilla invite' on a member for a new one"
 
-_Static_assert(INVITATION_BYTES <= TOKEN_BYTES, "an invitation travels as a token");
+static_assert(INVITATION_BYTES <= TOKEN_BYTES, "an invitation travels as a token");
 
 static enum MHD_Result refuse(struct http_request *req, unsigned http, const char *code, const char *message)
 {

@@ -2,7 +2,6 @@
 #ifndef FLOTILLA_HTTP_LISTEN_H
 #define FLOTILLA_HTTP_LISTEN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "core/address.h"

@@ -11,7 +11,6 @@
 #ifndef FLOTILLA_STATUS_JSON_H
 #define FLOTILLA_STATUS_JSON_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "daemon/http/commands.h"

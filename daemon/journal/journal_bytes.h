@@ -30,7 +30,6 @@
 #define FLOTILLA_JOURNAL_BYTES_H
 
 #include <raft.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -34,7 +34,6 @@
 #ifndef FLOTILLA_CLIENT_LINKS_H
 #define FLOTILLA_CLIENT_LINKS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <uv.h>
 

@@ -8,7 +8,6 @@
 #ifndef FLOTILLA_LEADER_H
 #define FLOTILLA_LEADER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/wire.h"

@@ -17,7 +17,6 @@
 #ifndef FLOTILLA_MANDATE_H
 #define FLOTILLA_MANDATE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define MANDATE_MISSING "the other voters do not answer the leader: is there a majority of nodes?"

@@ -27,7 +27,6 @@
 #define FLOTILLA_MEMBERSHIP_H
 
 #include <raft.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/entry.h"

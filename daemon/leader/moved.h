@@ -9,7 +9,6 @@
 #ifndef FLOTILLA_MOVED_H
 #define FLOTILLA_MOVED_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "daemon/raft/transport.h"

@@ -2,7 +2,6 @@
 #ifndef FLOTILLA_PREFER_RULES_H
 #define FLOTILLA_PREFER_RULES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The node must be well for this long. That doubles with each handover, so that a node which fails

@@ -2,7 +2,6 @@
 #ifndef FLOTILLA_REACH_RULES_H
 #define FLOTILLA_REACH_RULES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* A link is slow if its round trips were late for this long, and less than this was committed

@@ -7,7 +7,6 @@
 #define FLOTILLA_BOOTSTRAP_H
 
 #include <raft.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

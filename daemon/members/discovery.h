@@ -10,7 +10,6 @@
 #ifndef FLOTILLA_DISCOVERY_H
 #define FLOTILLA_DISCOVERY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/address.h"

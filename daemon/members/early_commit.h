@@ -19,7 +19,6 @@
 #ifndef FLOTILLA_EARLY_COMMIT_H
 #define FLOTILLA_EARLY_COMMIT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

@@ -4,7 +4,6 @@
 #define FLOTILLA_EARLY_RULES_H
 
 #include <raft.h>
-#include <stdbool.h>
 
 #include "core/position.h"
 

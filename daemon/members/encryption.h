@@ -6,7 +6,6 @@
 #ifndef FLOTILLA_ENCRYPTION_H
 #define FLOTILLA_ENCRYPTION_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "daemon/status/status.h"

@@ -5,7 +5,7 @@
 #include "daemon/base/node.h"
 #include "daemon/members/voters.h"
 
-_Static_assert(PEERS_MAX <= 32, "a set of candidates has 32 bits");
+static_assert(PEERS_MAX <= 32, "a set of candidates has 32 bits");
 
 static const struct
 {

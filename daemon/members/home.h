@@ -6,7 +6,6 @@
 #ifndef FLOTILLA_HOME_H
 #define FLOTILLA_HOME_H
 
-#include <stdbool.h>
 #include <uv.h>
 
 #include "core/home_record.h"

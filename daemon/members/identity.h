@@ -12,7 +12,6 @@
 #ifndef FLOTILLA_IDENTITY_H
 #define FLOTILLA_IDENTITY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

@@ -12,7 +12,6 @@
 #ifndef FLOTILLA_LOG_DIVERGENCE_H
 #define FLOTILLA_LOG_DIVERGENCE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct lineage;

@@ -31,7 +31,6 @@
 #ifndef FLOTILLA_MEMBERS_H
 #define FLOTILLA_MEMBERS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 

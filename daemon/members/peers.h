@@ -11,7 +11,6 @@
 #ifndef FLOTILLA_PEERS_H
 #define FLOTILLA_PEERS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>

@@ -12,7 +12,6 @@
 #ifndef FLOTILLA_PROPOSAL_H
 #define FLOTILLA_PROPOSAL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

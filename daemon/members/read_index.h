@@ -5,7 +5,6 @@
 #ifndef FLOTILLA_READ_INDEX_H
 #define FLOTILLA_READ_INDEX_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "daemon/members/peers.h"

@@ -3,7 +3,6 @@
 #ifndef FLOTILLA_VOTERS_H
 #define FLOTILLA_VOTERS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

@@ -6,7 +6,6 @@
 #define FLOTILLA_AIO_H
 
 #include <linux/aio_abi.h>
-#include <stdbool.h>
 #include <uv.h>
 
 struct aio

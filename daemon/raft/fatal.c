@@ -5,7 +5,7 @@
 
 #include "daemon/base/log.h"
 
-_Noreturn void raft_fatal(const char *op, const char *why)
+[[noreturn]] void raft_fatal(const char *op, const char *why)
 {
     log_error("raft_fatal",
               "op=%s error=%s hint=\"this node must stop: check the free space and health of the "

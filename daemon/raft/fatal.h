@@ -3,7 +3,7 @@
 #define FLOTILLA_FATAL_H
 
 /* One line that says what to do; then abort(). */
-_Noreturn void raft_fatal(const char *op, const char *why);
+[[noreturn]] void raft_fatal(const char *op, const char *why);
 
 /* The memory; out of it is fatal. */
 void *raft_need(void *memory);

@@ -13,7 +13,6 @@
 #define FLOTILLA_INFLIGHT_H
 
 #include <raft.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* A follower without room discards entries, and one that is storing a snapshot may reject heartbeats.

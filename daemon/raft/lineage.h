@@ -12,7 +12,6 @@
 #define FLOTILLA_LINEAGE_H
 
 #include <raft.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #define LINEAGE_MAX 128 /* terms; of earlier ones nothing is known */

@@ -45,7 +45,7 @@
 
 /* --- finding things ------------------------------------------------------- */
 
-static _Thread_local struct raft_guard *guards;
+static thread_local struct raft_guard *guards;
 
 struct raft_guard *guard_of(const struct raft_io *io)
 {

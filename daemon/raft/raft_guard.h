@@ -25,7 +25,6 @@
 #define FLOTILLA_RAFT_GUARD_H
 
 #include <raft.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

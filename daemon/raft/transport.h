@@ -19,7 +19,6 @@
 #ifndef FLOTILLA_TRANSPORT_H
 #define FLOTILLA_TRANSPORT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <uv.h>
 

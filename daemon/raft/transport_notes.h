@@ -3,7 +3,6 @@
 #ifndef FLOTILLA_TRANSPORT_NOTES_H
 #define FLOTILLA_TRANSPORT_NOTES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "daemon/base/fair.h"

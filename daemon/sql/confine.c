@@ -1,7 +1,6 @@
 /* See confine.h. */
 #include "daemon/sql/confine.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 

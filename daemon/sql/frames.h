@@ -44,7 +44,6 @@
 #ifndef FLOTILLA_SQL_FRAMES_H
 #define FLOTILLA_SQL_FRAMES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/buf.h"

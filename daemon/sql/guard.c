@@ -1,7 +1,6 @@
 /* What SQL from outside may do; see guard.h. */
 #include "daemon/sql/guard.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <string.h>
@@ -135,7 +134,7 @@ static int replace_functions(struct sql_guard *g, sqlite3 *db)
 {
     int rc = SQLITE_OK;
 
-    _Static_assert(sizeof functions / sizeof functions[0] == SQL_GUARD_FUNCTIONS, "one for each");
+    static_assert(sizeof functions / sizeof functions[0] == SQL_GUARD_FUNCTIONS, "one for each");
     for (size_t i = 0; i < SQL_GUARD_FUNCTIONS; i++) {
         g->refused[i] = (struct sql_refused){.guard = g, .name = functions[i]};
         for (int n = 1; rc == SQLITE_OK && n <= 3; n++) {

@@ -13,7 +13,6 @@
 #define FLOTILLA_SQL_GUARD_H
 
 #include <sqlite3.h>
-#include <stdbool.h>
 
 #define SQL_GUARD_FUNCTIONS 11
 

@@ -29,7 +29,7 @@ static sqlite3_vfs vfs, *real_vfs;
 
 static size_t temp_offset(void)
 {
-    size_t align = _Alignof(struct temp_file);
+    size_t align = alignof(struct temp_file);
 
     return ((size_t)real_vfs->szOsFile + align - 1) / align * align;
 }
@@ -116,14 +116,14 @@ static void register_vfs(void)
 
 /* A parsed body consists of thousands of small things that all end together. The first MiB of them
  * lies here, which is much faster than a heap. */
-static _Alignas(max_align_t) char scratch[1u << 20];
+static alignas(max_align_t) char scratch[1u << 20];
 static size_t scratch_used;
 static bool is_parsing;
 
 /* A body of 4 MiB can take fifty times as much once it is parsed. */
 static void *json_allocate(size_t n)
 {
-    size_t room = (n + _Alignof(max_align_t) - 1) / _Alignof(max_align_t) * _Alignof(max_align_t);
+    size_t room = (n + alignof(max_align_t) - 1) / alignof(max_align_t) * alignof(max_align_t);
     void *p;
 
     if (is_parsing && n > 0 && room <= sizeof scratch - scratch_used) {

@@ -10,7 +10,6 @@
 
 #include <jansson.h>
 #include <sqlite3.h>
-#include <stdbool.h>
 
 #include "daemon/sql/frames.h"
 #include "history/page_source.h"

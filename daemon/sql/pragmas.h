@@ -2,8 +2,6 @@
 #ifndef FLOTILLA_SQL_PRAGMAS_H
 #define FLOTILLA_SQL_PRAGMAS_H
 
-#include <stdbool.h>
-
 enum pragma_effect {
     PRAGMA_READS,
     PRAGMA_WRITES, /* to the database */

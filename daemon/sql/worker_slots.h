@@ -36,7 +36,7 @@ struct worker_process
 };
 
 /* Serve SQL until the daemon closes its end, and then end the process. */
-_Noreturn void sql_worker_serve(struct worker_process *w);
+[[noreturn]] void sql_worker_serve(struct worker_process *w);
 
 /* Prepare w->n_slots slots; and give each a thread, which gets its struct slot. */
 void sql_slots_init(struct worker_process *w, const char *path, uint32_t node);

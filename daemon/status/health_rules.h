@@ -3,7 +3,6 @@
 #ifndef FLOTILLA_HEALTH_RULES_H
 #define FLOTILLA_HEALTH_RULES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define DISK_BUSY_MS 50

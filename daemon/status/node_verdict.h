@@ -2,8 +2,6 @@
 #ifndef FLOTILLA_NODE_VERDICT_H
 #define FLOTILLA_NODE_VERDICT_H
 
-#include <stdbool.h>
-
 struct node_status;
 
 /* Why a node is not ready. If several apply, it is the first. */

@@ -2,8 +2,6 @@
 #ifndef FLOTILLA_REPLICA_STATE_H
 #define FLOTILLA_REPLICA_STATE_H
 
-#include <stdbool.h>
-
 enum db_state {
     DB_IS_OPENING,
     DB_IS_SUSPECT,  /* its position is unknown, until its checksum is found in the log or recorded there */

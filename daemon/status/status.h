@@ -3,7 +3,6 @@
 #ifndef FLOTILLA_STATUS_H
 #define FLOTILLA_STATUS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/address.h"

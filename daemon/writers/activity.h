@@ -14,7 +14,6 @@
 #ifndef FLOTILLA_ACTIVITY_H
 #define FLOTILLA_ACTIVITY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct activity

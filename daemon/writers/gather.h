@@ -9,7 +9,6 @@
 #ifndef FLOTILLA_GATHER_H
 #define FLOTILLA_GATHER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define GATHER_LEAST_MS 2

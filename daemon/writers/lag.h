@@ -18,7 +18,6 @@
 #ifndef FLOTILLA_LAG_H
 #define FLOTILLA_LAG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define LAG_GRACE_MS 250    /* any replica may take this long */

@@ -22,7 +22,6 @@
 #ifndef FLOTILLA_LEASE_H
 #define FLOTILLA_LEASE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/entry.h"

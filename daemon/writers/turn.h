@@ -6,7 +6,6 @@
 #ifndef FLOTILLA_TURN_H
 #define FLOTILLA_TURN_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/wire.h"

@@ -7,7 +7,6 @@
  * rounds count up from 0. In every other round, the threads read before they load. */
 #include <pthread.h>
 #include <sqlite3.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/wait.h>

@@ -34,7 +34,6 @@
 #ifndef CRASH_FAULTFS_H
 #define CRASH_FAULTFS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/replica.h"

@@ -4,7 +4,6 @@
 #ifndef CRASH_POWERLOSS_H
 #define CRASH_POWERLOSS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -8,7 +8,7 @@
 #include "core/txn_builder.h"
 #include "tests/sim/sim.h"
 
-static _Thread_local bool has_lock_alone;
+static thread_local bool has_lock_alone;
 static uint64_t slow_until; /* no parcel is synced before that */
 
 WRAP(int, replica_collect, struct replica *r, uint32_t last_frame, uint32_t n_pages, const uint8_t *header,

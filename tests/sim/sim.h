@@ -27,7 +27,6 @@
 
 #include <raft.h>
 #include <sqlite3.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -235,7 +234,7 @@ uint64_t mix(uint64_t hash, uint64_t value);
 void note(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
 /* An invariant does not hold: ends this seed. */
-_Noreturn void broken(const char *fmt, ...)
+[[noreturn]] void broken(const char *fmt, ...)
     __attribute__((format(printf, 1, 2)));
 
 struct proc *proc_new(int node, bool daemon);

@@ -3,7 +3,6 @@
 #ifndef FLOTILLA_SIM_SWARM_H
 #define FLOTILLA_SIM_SWARM_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* X(name, percent of the seeds that have it, weight within its group) */

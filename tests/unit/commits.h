@@ -2,7 +2,6 @@
 #ifndef FLOTILLA_COMMITS_H
 #define FLOTILLA_COMMITS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "core/txn_builder.h"

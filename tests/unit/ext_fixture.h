@@ -5,7 +5,6 @@
 #ifndef FLOTILLA_EXT_FIXTURE_H
 #define FLOTILLA_EXT_FIXTURE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

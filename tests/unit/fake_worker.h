@@ -3,8 +3,6 @@
 #ifndef FLOTILLA_FAKE_WORKER_H
 #define FLOTILLA_FAKE_WORKER_H
 
-#include <stdbool.h>
-
 #include "daemon/base/worker.h"
 
 /* The oldest job, or the completion of the oldest that was run. False: there is none. */

@@ -3,8 +3,6 @@
 #ifndef FLOTILLA_JOURNAL_MODEL_H
 #define FLOTILLA_JOURNAL_MODEL_H
 
-#include <stdbool.h>
-
 #include "daemon/journal/journal.h"
 
 #define MODEL_ENTRIES 4096

@@ -5,7 +5,6 @@
  * there. No PRAGMA here is an excuse for an error: plain SQLite does the same without one. */
 #include <setjmp.h>
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

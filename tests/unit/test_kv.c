@@ -191,7 +191,7 @@ static int bad_open(sqlite3_vfs *v, const char *path, sqlite3_file *f,
 
 static const char *last_token(void)
 {
-    static _Thread_local char token[32];
+    static thread_local char token[32];
 
     snprintf(token, sizeof token, "%d:ab", atomic_load(&bad.writes));
     return token;

@@ -7,7 +7,6 @@
 #include <cmocka.h>
 #include <gnutls/x509.h>
 #include <sodium.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -32,7 +32,7 @@ static const char blob_bytes[] = "some\0bytes";
 #define F(type, name) FILL_##type(body->name);
 #define M(NAME, member, number)                   \
     {                                             \
-        __typeof__(&all[0].member) body = &m->member; \
+        typeof(&all[0].member) body = &m->member; \
         m->type = MSG_##NAME;                     \
         m->request = next_value();                \
         (void)body;                               \
@@ -66,8 +66,8 @@ static int fill_all(void **state)
 #define F(type, name) EQUAL_##type(x->name, y->name);
 #define M(NAME, member, number)                \
     case MSG_##NAME: {                         \
-        __typeof__(&a->member) x = &a->member; \
-        __typeof__(&b->member) y = &b->member; \
+        typeof(&a->member) x = &a->member; \
+        typeof(&b->member) y = &b->member; \
         (void)x;                               \
         (void)y;                               \
         WIRE_##NAME(F) break;                  \
