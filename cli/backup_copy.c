@@ -10,6 +10,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <sqlite3.h>
+
 #include "cli/backup_mode.h"
 #include "cli/check.h"
 #include "cli/databases.h"
@@ -323,6 +325,25 @@ int backup_copy_transfer(struct copy *c)
     return code;
 }
 
+/* A database without content has no page, and a restore takes a file of 0 bytes for a failed backup. */
+static int write_first_page(struct copy *c)
+{
+    sqlite3_int64 n = 0;
+    sqlite3 *db = nullptr;
+    bool is_made = sqlite3_open(":memory:", &db) == SQLITE_OK &&
+                   sqlite3_exec(db, "PRAGMA user_version = 0", nullptr, nullptr, nullptr) == SQLITE_OK;
+    uint8_t *page = must(is_made ? sqlite3_serialize(db, "main", &n, 0) : nullptr);
+    bool is_written = write_all(c->fd, page, (size_t)n) == FLO_OK;
+
+    if (!is_written) {
+        complain("%s: %s", c->partial != nullptr ? c->partial : "standard output", strerror(errno));
+    }
+    c->n = (uint64_t)n;
+    sqlite3_free(page);
+    sqlite3_close(db);
+    return is_written ? CLI_OK : CLI_REFUSED;
+}
+
 static int finish(struct copy *c, const struct args *a)
 {
     int rc;
@@ -368,6 +389,9 @@ int backup_copy(struct copy *c, const struct args *a)
     }
     progress_begin(&c->progress, "backup");
     rc = backup_copy_transfer(c);
+    if (rc == CLI_OK && c->n == 0) {
+        rc = write_first_page(c);
+    }
     if (rc == CLI_OK) {
         rc = finish(c, a);
     }

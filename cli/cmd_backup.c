@@ -214,12 +214,13 @@ static int copy_one(const struct nodes *n, const struct args *a, unsigned stall_
 /* ---- All ----------------------------------------------------------------- */
 
 /* A rename is a new name and a drop, and may come at any time. So the databases are listed again after each pass.
- * The next one copies those that are new; and, if one has vanished, those that have changed, since it may have
- * replaced any of them. */
+ * The next one copies those that are new; and, if one has vanished or its name is another's by now, those that have
+ * changed, since it may have replaced any of them. */
 struct all
 {
     json_t *copies, *failed; /* owned; what was copied, and the names of the others */
     json_t *tried;           /* owned; by name, its item of copies, or null if it has failed */
+    json_t *listed;          /* owned; the last list, or NULL */
     json_t *written;         /* owned; for backup_copy_note */
     uint64_t bytes;
     bool has_vanished, is_unconfirmed; /* a database in this pass; a list */
@@ -277,8 +278,8 @@ static int copy_member(const struct nodes *n, const struct args *a, unsigned sta
         note_copy(all, &c);
     } else if (c.is_gone && !is_repeated) {
         complain("%s was dropped or renamed during the backup, and has no copy under that name", name);
-        all->has_vanished = true;
     }
+    all->has_vanished |= c.is_gone;
     backup_copy_close(&c);
     return c.is_gone ? CLI_OK : rc;
 }
@@ -313,6 +314,11 @@ static void copy_pass(const struct nodes *n, const struct args *a, unsigned stal
     bool repeats = all->has_vanished;
     const char *name;
 
+    json_object_foreach(list, name, d) {
+        long long created = json_number(d, "created", 0);
+
+        repeats |= json_number(json_object_get(all->listed, name), "created", created) != created;
+    }
     all->has_vanished = false;
     json_object_foreach(list, name, d) {
         json_t *tried = json_object_get(all->tried, name);
@@ -325,7 +331,8 @@ static void copy_pass(const struct nodes *n, const struct args *a, unsigned stal
             all->rc = rc;
         }
     }
-    json_decref(list);
+    json_decref(all->listed);
+    all->listed = list;
 }
 
 /* Returns the exit code. */
@@ -375,6 +382,7 @@ static int copy_all(const struct nodes *n, const struct args *a, unsigned stall_
     json_decref(all.copies);
     json_decref(all.failed);
     json_decref(all.tried);
+    json_decref(all.listed);
     json_decref(all.written);
     return rc;
 }

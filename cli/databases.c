@@ -84,8 +84,8 @@ static void sort(json_t *list)
 /* What commands need of it: all of 100,000 databases, from each node, would take gigabytes. */
 static json_t *essentials(json_t *database)
 {
-    static const char *const keys[] = {"name",  "file",      "txid",  "checksum",
-                                       "state", "page_size", "pages", "size_bytes"};
+    static const char *const keys[] = {"name",  "file",      "txid",  "checksum",   "state",
+                                       "pages", "page_size", "created", "size_bytes"};
     json_t *less;
 
     if (json_flag(database, "open")) {

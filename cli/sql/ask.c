@@ -125,7 +125,8 @@ static bool may_ask_again(const struct sql *s, const struct asking *a, const str
 static bool ask_one(struct sql *s, struct asking *a, int *rc)
 {
     char *at = url_encode(a->is_kept ? "" : s->moment);
-    char *rest = format("/sql?timeout=%u%s%s%s", s->timeout_s, at[0] != '\0' ? "&at=" : "", at,
+    char *rest = format("/sql?timeout=%u%s%s%s%s", s->timeout_s, at[0] != '\0' ? "&at=" : "", at,
+                        s->needs_latest && s->moment[0] == '\0' ? "&level=linearizable" : "",
                         json_object_get(a->r->body, "baton") != NULL ? "&stream" : "");
     char *path = database_route(s->database, rest);
     bool done = true;

@@ -248,12 +248,15 @@ int sql_dump(struct sql *s, char **words)
     const char *pattern = words[0] != NULL ? words[0] : "%";
     bool is_alone = s->connection.state == SQL_IDLE;
     json_t *result = NULL;
-    int rc = is_alone ? sql_do(s, "BEGIN") : CLI_OK;
+    int rc;
 
+    s->needs_latest = is_alone; /* it may be somebody's backup */
+    rc = is_alone ? sql_do(s, "BEGIN") : CLI_OK;
     s->depth += is_alone;
     if (rc == CLI_OK) {
         rc = sql_query(s, sql_format(OBJECTS, pattern, pattern, pattern), &result);
     }
+    s->needs_latest = false;
     if (rc == CLI_OK && words[0] != NULL && json_array_size(json_object_get(result, "rows")) == 0) {
         complain("there is no table or view %s; .tables lists them", pattern);
         rc = CLI_REFUSED;

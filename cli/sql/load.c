@@ -177,7 +177,7 @@ static bool load_internal(struct sql_batch *b, const char *statement, unsigned l
     }
     return matches(statement, "CREATE TABLE sqlite_sequence(name,seq);") ||
            matches(statement, "CREATE TABLE sqlite_stat[234](*") ||
-           matches(statement, "INSERT INTO sqlite_stat[234] VALUES(*") ||
+           matches(statement, "INSERT INTO sqlite_stat[234][ (]*") ||
            matches(statement, "INSERT INTO \"sqlite_stat[234]\" VALUES(*") ||
            matches(statement, "INSERT OR IGNORE INTO 'sqlite_stat[234]'(*");
 }

@@ -23,7 +23,9 @@
 
 #include "core/error.h"
 #include "core/wire.h"
+#include "daemon/base/node.h"
 #include "daemon/db/backup.h"
+#include "daemon/db/catalog.h"
 #include "daemon/http/http.h"
 #include "daemon/http/http_routes.h"
 
@@ -180,6 +182,9 @@ enum MHD_Result http_backup(struct http_request *req, const char *name,
     if (rc == FLO_STALE) {
         http_suspend(req);
         return MHD_YES;
+    }
+    if (rc == FLO_SHUTDOWN && catalog_find(req->node->catalog, name) == nullptr) {
+        rc = FLO_NOTFOUND;
     }
     return rc == FLO_OK ? reply(req, &info, hashes) : refused(req, rc);
 }

@@ -44,10 +44,13 @@ enum MHD_Result http_reply_bad_match(struct http_request *req)
 static void list_row(const struct http_request *req, const struct db_row *row, json_t **list)
 {
     struct db_status d;
+    json_t *item;
 
     db_status_of(req->node, row, &d);
     snprintf(d.name, sizeof d.name, "%s", visible_label(req, row->name));
-    if (json_array_append_new(*list, status_database_json(&d)) != 0) {
+    item = status_database_json(&d);
+    json_object_set_new(item, "created", json_integer((json_int_t)row->created)); /* tells a name's databases apart */
+    if (json_array_append_new(*list, item) != 0) {
         json_decref(*list);
         *list = NULL;
     }

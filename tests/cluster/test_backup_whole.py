@@ -87,6 +87,29 @@ class TestOneNode(WholeTest):
         self.assertEqual([d["database"] for d in json.loads(done.stdout)["databases"]], ["b", "c"])
         self.assertEqual(self.copied("b"), "d")
 
+    def test_so_is_one_whose_name_is_taken_again(self):
+        def rotate(path):
+            if "/c/" in path and not rotated:
+                rotated.append(self.rename("d", "b"))
+                self.make("d", "'new'")
+        rotated = []
+        self.all_through_proxy(rotate, code=0)
+        self.assertEqual([self.copied(name) for name in "bcd"], ["d", "c", "new"])
+
+    def test_so_is_one_that_is_renamed_twice(self):
+        def rename(path):
+            if renames and f"/{renames[0][0]}/" in path:
+                self.rename(*renames.pop(0)[1:])
+        renames = ["cdb", "bbz"]
+        self.all_through_proxy(rename, code=0)
+        self.assertEqual(self.copied("z"), "d")
+
+    def test_the_copy_of_a_database_without_content_can_be_imported(self):
+        self.assertEqual(self.cluster.cli("create", "blank").returncode, 0)
+        self.all_through_proxy(lambda path: None, code=0)
+        done = self.cluster.cli("import", str(self.folder / "blank.db"), "again")
+        self.assertEqual(done.returncode, 0, done.stderr)
+
     def test_no_copy_replaces_another_of_the_same_run(self):
         """A hard link gives one file two names, as a disk that ignores case does."""
         def link(path):
@@ -164,6 +187,8 @@ class TestSurvivor(WholeTest):
         self.assertIn("may lack databases", self.cli("backup", "--all", self.folder, code=4))
         self.assertEqual(self.copied("app"), 7)
         self.assertEqual(archive.getresponse().status, 503)
+        dump = self.cluster.cli("sql", "app", ".dump", "--timeout", "1")
+        self.assertTrue(dump.returncode != 0 and "COMMIT" not in dump.stdout, dump)
 
         self.node.kill()
         self.node.start(wait=False)

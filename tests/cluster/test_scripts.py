@@ -314,6 +314,7 @@ class TestDumps(ScriptTest):
         self.feed(DUMP.format(r"""INSERT INTO t VALUES(1,unistr('\u000a\\\00e9\+0020ac\U0001f600'));
             INSERT INTO t VALUES(2,-Inf); INSERT INTO t VALUES(3,1.6814159785044312e-307); ANALYZE sqlite_schema;
             INSERT INTO sqlite_stat4 VALUES('t','i','1 1','0 0','0 0',x'030909');
+            INSERT INTO sqlite_stat4(rowid,tbl,idx,neq,nlt,ndlt,sample) VALUES(2,'t','i','1 1','0 0','0 0',x'030909');
             PRAGMA writable_schema=ON; CREATE TABLE IF NOT EXISTS sqlite_sequence(name,seq);
             DELETE FROM sqlite_sequence; PRAGMA writable_schema=OFF;"""))
         self.assertEqual(self.rows("SELECT x FROM t"), [("\n\\é€😀".encode(),), (-math.inf,), (1.6814159785044312e-307,)])
