@@ -1,6 +1,7 @@
 /* The archiver's roster (roster.h): read at the start, written when lines begin and end, and looked at
  * now and then, which shows that the archive is still there. See tasks.h. */
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
@@ -56,13 +57,13 @@ static bool print_lines(FILE *f)
     return true;
 }
 
-/* By then, a cluster that goes on sending has replaced the roster. It never goes back, so that a clock that is
- * behind for a while hides no moments. */
+/* By then, a cluster that goes on sending has replaced the roster. It follows a clock that is set back,
+ * or one jump forward would vouch for moments that were never sent. */
 static int64_t next_until_us(void)
 {
     int64_t until_us = wall_us() - (uptime_us() - all.sent_at) + 2 * RENEW_US + all.interval_us;
 
-    return all.sent_at > 0 && until_us > all.roster.until_us ? until_us : all.roster.until_us;
+    return all.sent_at > 0 ? until_us : all.roster.until_us;
 }
 
 static int write_roster(void)
@@ -113,7 +114,7 @@ static bool is_write_due(int64_t now_at)
     if (all.doubts_keys && age_us >= check_every_us() / 2 + written_bytes * US_PER_BYTE) {
         return true;
     }
-    return next_until_us() - all.roster.until_us >= RENEW_US ||
+    return llabs(next_until_us() - all.roster.until_us) >= RENEW_US ||
            (all.has_new_txids && age_us >= CHECKS_TO_A_LISTING * check_every_us() &&
             age_us >= written_bytes * TXID_US_PER_BYTE);
 }
@@ -315,8 +316,10 @@ void tasks_open_archive(const char *cluster_name, bool may_make)
 
 /* ---- A survey ------------------------------------------------------------------------------ */
 
+/* A line that has diverged still counts, until its end is restored. */
 static void survey_line(const struct task *t, const struct label *listed)
 {
+    bool is_restored = listed < &t->lines[t->n_lines - 1] && listed[1].lost_us == 0;
     struct inventory inv = {.label = listed->cluster != CLUSTER_UNREAD ? *listed : (struct label){}};
     const struct label *l = &inv.label;
     char text[MOMENT_WHY_BYTES];
@@ -326,7 +329,8 @@ static void survey_line(const struct task *t, const struct label *listed)
         die(store.why);
     }
     inventory_close(&inv);
-    if ((l->cluster == all.writer.cluster || all.writer.cluster == 0) && l->state != LINE_DIVERGED && l->txid > 0) {
+    if ((l->cluster == all.writer.cluster || all.writer.cluster == 0) && l->txid > 0 &&
+        !(l->state == LINE_DIVERGED && is_restored)) {
         snprintf(text, sizeof text, "%d %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 " %s/%s", label_is_dropped(l),
                  l->life != LIFE_ANCIENT ? l->life : 0, l->term, l->txid, inv.to.position.checksum, inv.line.name, t->name);
         say("line", text);
@@ -341,7 +345,7 @@ void tasks_survey(void)
     if (rosters_list(&store, &names) != FLO_OK || lines_list(&store, found_folder, nullptr) != FLO_OK) {
         die(store.why);
     }
-    if (all.writer.cluster != 0 && rosters_find(&names, all.writer.cluster).generation == 0) {
+    if (all.writer.cluster != 0 ? rosters_find(&names, all.writer.cluster).generation == 0 : names.n + all.tasks.n == 0) {
         die("it has no list of this cluster's databases: is its disk mounted?");
     }
     read_roster(rosters_find(&names, all.writer.cluster), &all.roster);

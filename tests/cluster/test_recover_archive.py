@@ -90,6 +90,24 @@ class TestSurvivor(SurvivorTest):
         site.wait_sent()
         self.assertEqual((site.archive()["ahead"], site.archive()["notes"]), (False, []))
 
+    def test_they_are_named_in_a_second_recovery_too(self):
+        site = self.filled()
+        self.fall_behind(site, lambda: site.make(LATE, "precious"))
+        self.recover(site, self.show(site)[1])
+        site.start(site[1])
+        wait_for("the note", lambda: site.archive()["ahead"], PATIENCE_S)
+        site.wait_sent()
+        site.stop()
+        self.assertEqual(self.fetched(self.show(site)[2][LATE]), ["precious"])
+
+    def test_an_empty_mount_point_is_no_archive_even_if_the_node_has_forgotten_its_cluster(self):
+        site = self.filled()
+        site.stop()
+        shutil.rmtree(site[1].dir / "flotilla.history")
+        self.place.root.rename(self.base / "unmounted")
+        self.place.root.mkdir()
+        self.assertRegex(self.show(site)[1], "-archive-unread$")
+
     def test_a_survivor_that_has_it_all_needs_no_consent(self):
         site = self.filled()
         site.make("dropped", "one")
@@ -156,6 +174,8 @@ class TestEnd(BackupTest):
         self.assertEqual(self.archived("app"), ["one"])
         site.shift_clock(site[1], 0)  # as if it had been idle for an hour
         wait_for("that time", lambda: self.fetch("app", "--at", when, code=None).returncode == 0, PATIENCE_S)
+        site.shift_clock(site[1], -HOUR)  # as if it had been an hour ahead
+        wait_for("the refusal", lambda: self.fetch("app", "--at", when, code=None).returncode, PATIENCE_S)
 
     def test_a_file_that_is_cut_or_missing_never_gives_an_older_state(self):
         site = self.site()
