@@ -3,7 +3,8 @@
  * else a hidden rowid. What a column refers to, and which row is the same, are guesses that --trust-ids turns off.
  *
  * undo_ids has each id that its first owner has left: that row as JSON, when it left, and when the row that has the
- * id now took it, or 0. undo_marks says by which columns an owner is recognised. */
+ * id now took it, or 0; and whether most of their values are equal. undo_marks says by which columns an owner is
+ * recognised. undo_firsts has the lowest id that was inserted into each table. */
 #include <stdlib.h>
 
 #include "cli/undo/undo.h"
@@ -49,7 +50,8 @@ static void watch(struct undo *u, const char *table)
 
 void undo_watch_ids(struct undo *u)
 {
-    undo_exec(u, "CREATE TEMP TABLE undo_ids(tab, id INT, owner, left_at, taken_at, PRIMARY KEY (tab, id));"
+    undo_exec(u, "CREATE TEMP TABLE undo_ids(tab, id INT, owner, left_at, taken_at, is_alike, PRIMARY KEY (tab, id));"
+                 "CREATE TEMP TABLE undo_firsts(tab PRIMARY KEY, id INT);"
                  "CREATE TEMP TABLE undo_marks(tab, name, is_mark, PRIMARY KEY (tab, name))");
     u->guesses = must(json_array());
     for (const struct undo_table *t = u->tables; t != NULL && !u->args->trust_ids; t = t->next) {
@@ -74,18 +76,20 @@ void undo_watch_ids(struct undo *u)
 void undo_see_id(struct undo *u, const char *table, const struct undo_change *c)
 {
     static const char *const steps[] = {
-        "INSERT INTO undo_ids VALUES (?1, ?6, ?2, ?4, 0) ON CONFLICT DO UPDATE SET taken_at = 0 WHERE ?3 IS NULL",
+        "INSERT INTO undo_ids VALUES (?1, ?6, ?2, ?4, 0, 0) ON CONFLICT DO UPDATE SET taken_at = 0 WHERE ?3 IS NULL",
         "DELETE FROM undo_ids WHERE tab = ?1 AND id = ?6 AND (owner = ?3 OR (left_at = ?4 OR ?5) AND EXISTS (SELECT 1 "
         "FROM json_each(owner) a CROSS JOIN json_each(?3) b WHERE coalesce((SELECT is_mark FROM undo_marks WHERE tab = ?1 "
         "AND name = a.key), a.type = 'text') AND a.key = b.key AND a.value = b.value COLLATE NOCASE))",
-        "UPDATE undo_ids SET taken_at = ?4 WHERE tab = ?1 AND id = ?6 AND taken_at = 0"};
+        "UPDATE undo_ids SET taken_at = ?4, is_alike = (SELECT avg(a.value IS b.value) > 0.5 FROM json_each(owner) a "
+        "CROSS JOIN json_each(?3) b USING (key)) WHERE tab = ?1 AND id = ?6 AND taken_at = 0",
+        "INSERT INTO undo_firsts VALUES (?1, ?6) ON CONFLICT DO UPDATE SET id = min(id, excluded.id)"};
     json_t *key = json_object_get(c->json, "key"), *id = json_object_iter_value(json_object_iter(key));
     char *before = json_dumps(c->images[BEFORE], JSON_COMPACT), *after = json_dumps(c->images[AFTER], JSON_COMPACT);
 
     if (json_object_size(key) != 1 || !(json_is_integer(id) || json_object_get(id, "integer") != NULL)) {
         id = before == NULL || after == NULL ? json_object_get(c->json, "rowid") : NULL;
     }
-    for (int i = before != NULL ? 0 : 1; id != NULL && i < (after != NULL ? 3 : 1); i++) {
+    for (int i = before != NULL ? 0 : 1; id != NULL && i < (after == NULL ? 1 : before != NULL ? 3 : 4); i++) {
         undo_bind(u, steps[i], 6, id);
         undo_call(u, steps[i], "tttii", table, before, after, c->txid, (long long)c->is_repair);
     }
@@ -100,6 +104,16 @@ static const char *id_of(struct undo *u, const struct undo_table *t, const char 
 
     return undo_text(u, "iif(typeof(%s) = 'integer', %s, %s)", key, key,
                      t->has_hidden_rowid ? undo_list(u, &t->address, column, "") : "NULL");
+}
+
+/* SQLite reuses only the highest id. Below a row that has been there all along, a row that is much alike was updated. */
+static void forget_updates(struct undo *u, const struct undo_table *t)
+{
+    undo_exec(u, undo_text(u,
+        "DELETE FROM undo_ids WHERE tab = %Q AND is_alike AND left_at = taken_at AND id < (SELECT max(x) FROM (SELECT %s "
+        "AS x FROM main.\"%w\" m) WHERE x NOT IN (SELECT id FROM undo_ids WHERE tab = %Q) "
+        "AND x >= (SELECT id FROM undo_firsts WHERE tab = %Q) IS NOT 1)",
+        t->name, id_of(u, t, "m.$n"), t->name, t->name, t->name));
 }
 
 /* Old children must not go to a new parent. Nor must new children go to an old parent whose own were deleted. */
@@ -117,14 +131,15 @@ void undo_collect_guess(struct undo *u, json_t *guess)
     const char *goes_back = !undo_writes(parent) ? "0" : undo_text(u,
         "taken_at <= %llu AND id IN (SELECT %s FROM temp.%s) IS 1", last, id_of(u, parent, "$s"), parent->spool[AFTER]);
 
+    undo_read_columns(u, &now);
+    forget_updates(u, &now);
     if (undo_cell(guess, IS_NAMED) == NULL) { /* the mistake has freed the id, and most of the column's values are ids */
-        undo_read_columns(u, &now);
         taken = undo_text(u,
             "%s AND left_at <= %llu AND (SELECT avg(x IN (SELECT id FROM undo_ids WHERE tab = %Q UNION ALL SELECT %s "
             "FROM main.\"%w\" m) IS 1) > 0.5 FROM (SELECT DISTINCT c%u + 0 AS x FROM temp.%s WHERE x > 0))",
             taken, last, now.name, id_of(u, &now, "m.$n"), now.name, c->place, child->spool[BEFORE]);
-        undo_table_close(&now);
     }
+    undo_table_close(&now);
     if (undo_cell(guess, IS_NAMED) != NULL && undo_writes(parent)) {
         undo_collect(u, parent->name, undo_text(u,
             "SELECT s.id, %s || ' cannot come back: rows of %q may belong to another row with its id" UNLESS_TRUSTED "' "

@@ -298,6 +298,19 @@ class TestLate(UndoTest):
         self.commit("INSERT INTO note VALUES (2, 1, 'of the stranger')")
         self.assert_refuses(txid, "account (id=1) cannot come back", "--trust-ids")
 
+    def test_an_updated_parent_is_the_same_below_a_row_that_has_stayed(self):
+        for later in [], ["DELETE FROM account WHERE id = 2"], ["DELETE FROM account WHERE id = 2", STRANGER]:
+            self.accounts("id INTEGER PRIMARY KEY, email, plan DEFAULT 'free'", "owner REFERENCES account")
+            self.commit("INSERT INTO account(email) VALUES ('bob')")
+            txid = self.commit("DELETE FROM note")
+            self.commit("UPDATE account SET email = 'new' WHERE id = 1")
+            for statement in later:
+                self.commit(statement)
+            if later:
+                self.assert_refuses(txid, "note (id=1) cannot come back")
+            else:
+                self.undo(txid)
+
     def test_a_parent_that_keeps_a_value_of_its_own_is_the_same(self):
         others = f"{series(20)} INSERT INTO account(email, born) SELECT 'user' || i, i FROM series"
         for columns, rows, later in [("email, born", [], "UPDATE account SET born = 1"),
