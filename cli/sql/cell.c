@@ -55,14 +55,18 @@ enum cell_type cell_type(const char *text)
 bool cell_number(const char *text, char decimal, bool may_round, struct buf *to)
 {
     size_t sign = text[0] == '-' || text[0] == '+', digits = strspn(text + sign, DIGITS);
-    char *plain = must(strdup(text)), *at = plain + sign + digits, *end;
-    const char *p = text + sign + digits;
+    char *plain = must(strdup(text)), *at, *end;
+
+    if (decimal != 0) { /* French spreadsheets put no-break spaces between the thousands */
+        plain = sql_replace(sql_replace(plain, "\u00A0", " "), "\u202F", " ");
+    }
+    const char *p = at = plain + sign + digits;
     bool has_groups = decimal != 0 && digits >= 1 && digits <= 3 && text[sign] != '0' && strspn(p, decimal == ',' ? ". '" : ", '") > 0;
 
     for (char mark = *p; has_groups && *p == mark && strspn(p + 1, DIGITS) == 3; p += 4) {
-        at = mempcpy(at, p + 1, 3);
+        at = (char *)memmove(at, p + 1, 3) + 3;
     }
-    memcpy(at, p, strlen(p) + 1);
+    memmove(at, p, strlen(p) + 1);
     if (decimal == ',' && (*at == ',' || *at == '.')) {
         *at = *at == ',' ? '.' : ','; /* a point that is left over makes it no number */
     }
@@ -71,7 +75,8 @@ bool cell_number(const char *text, char decimal, bool may_round, struct buf *to)
     bool is_whole = *end == '\0', fits = errno == 0;
     double real = strtod(plain, &end); /* which also takes NaN and hexadecimal numbers */
     bool is_number = end > plain && *end == '\0' && (!is_whole || fits || may_round) &&
-                     (plain[strspn(plain, DIGITS "+-.eE")] == '\0' || strcmp(plain + sign, "Inf") == 0);
+                     (plain[strspn(plain, DIGITS "+-.eE")] == '\0' || strcmp(plain + sign, "Inf") == 0 ||
+                      strcmp(plain + sign, "Infinity") == 0);
 
     free(plain);
     if (is_number && to != nullptr) {

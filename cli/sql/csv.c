@@ -142,7 +142,7 @@ char csv_guess(struct csv_form *form, const char *p, size_t n, bool ended, unsig
             rival = 0;
             best = fit;
             form->separator = *c;
-        } else if (fit.rows == best.rows) {
+        } else if (fit.rows == best.rows && (fit.fields == columns || best.fields != columns)) {
             rival = *c;
         }
     }

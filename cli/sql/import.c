@@ -2,6 +2,7 @@
  *
  * Each row becomes an INSERT, whose values depend on the columns' declared types.
  * They run in a transaction of their own, or under a savepoint in the user's. */
+#include <ctype.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,7 +21,8 @@ enum { TAKES_TEXT, TAKES_ANY, TAKES_NUMBER, TAKES_REAL, TAKES_NOTHING };
     "SELECT name, CASE WHEN hidden THEN 4 WHEN t GLOB '*CHAR*' OR t GLOB '*CLOB*' OR t GLOB '*TEXT*' THEN 0 " \
     "WHEN t GLOB '*REAL*' OR t GLOB '*FLOA*' OR t GLOB '*DOUB*' THEN 3 "                                     \
     "WHEN t GLOB '*INTEGER*' OR t GLOB '*INT[^A-Z]*' AND t NOT GLOB '*POINT*' OR t GLOB 'DEC*' "             \
-    "OR t GLOB 'NUM*' OR t GLOB '*MONEY*' THEN 2 ELSE 1 END, \"notnull\", \"notnull\" OR pk "                \
+    "OR t GLOB 'NUM*' OR t GLOB '*MONEY*' THEN 2 ELSE 1 END, \"notnull\", \"notnull\" OR pk, "               \
+    "t NOT IN (' ', 'ANY ') AND t NOT GLOB '*BLOB*' "                                                        \
     "FROM (SELECT *, upper(type) || ' ' AS t FROM pragma_table_xinfo(%Q)) WHERE hidden <> 1"
 
 /* Where a field goes. */
@@ -28,6 +30,7 @@ struct column
 {
     const char *name; /* borrowed from known */
     int takes, not_null, needs_value;
+    int converts;   /* its affinity turns a text into a number where it can */
     bool is_padded; /* the header has a space after the separator, and so have the rows */
     unsigned long long words, numbers; /* how many of its fields looked like that */
 };
@@ -37,7 +40,6 @@ struct import
     const char *path, *table, *encoding;
     bool is_csv;   /* --csv: .separator does not apply */
     bool by_position;
-    char decimal;  /* 0: not chosen */
     json_t *known; /* the rows of COLUMNS, as a result */
     struct column all[SHEET_COLUMNS + 1], to[SHEET_COLUMNS]; /* the table's, until one without a name; each field's */
     unsigned named;      /* how many of them the header names; 0: there is none */
@@ -146,17 +148,36 @@ static int create_table(struct import *im)
 
 /* ---- The header ------------------------------------------------------------------------------ */
 
-/* The column with exactly that name, or else the one with it between blanks; or NULL. Trims name. */
-static const struct column *find_column(const struct import *im, char *name)
+/* "Last Name", last-name, last_name and lastName. */
+static bool is_alike(const char *a, const char *b)
 {
-    for (int pass = 0; pass < 2; pass++, name = trim(name)) {
-        for (const struct column *c = im->all; c->name != nullptr; c++) {
-            if (sqlite3_stricmp(c->name, name) == 0) {
-                return c;
-            }
+    static const char gaps[] = " \t-_";
+
+    for (;; a++, b++) {
+        a += strspn(a, gaps);
+        b += strspn(b, gaps);
+        if (*a == '\0' || sqlite3_strnicmp(a, b, 1) != 0) {
+            return *a == *b;
         }
     }
-    return nullptr;
+}
+
+/* The column with exactly that name, or else the only one whose name is alike; or NULL. */
+static const struct column *find_column(const struct import *im, const char *name)
+{
+    const struct column *found = nullptr;
+    unsigned n = 0;
+
+    for (const struct column *c = im->all; c->name != nullptr; c++) {
+        if (sqlite3_stricmp(c->name, name) == 0) {
+            return c;
+        }
+        if (is_alike(c->name, name)) {
+            found = c;
+            n++;
+        }
+    }
+    return n == 1 ? found : nullptr;
 }
 
 /* How many of the row's fields name a column. A row such as 1,x is data, even if x is a name. */
@@ -228,7 +249,8 @@ static void learn_columns(struct import *im, json_t *rows)
     for (size_t i = 0; i < json_array_size(rows) && i < SHEET_COLUMNS; i++) {
         struct column *c = &im->all[i];
 
-        json_unpack(json_array_get(rows, i), "[siii]", &c->name, &c->takes, &c->not_null, &c->needs_value);
+        json_unpack(json_array_get(rows, i), "[siiii]", &c->name, &c->takes, &c->not_null, &c->needs_value,
+                    &c->converts);
         im->sheet.needs_values |= c->needs_value;
         im->sheet.has_table = true;
         if (c->takes != TAKES_NOTHING) {
@@ -252,19 +274,27 @@ static int put_number(const struct import *im, const struct column *c, const cha
 {
     bool may_round = c->takes == TAKES_REAL, comma, point;
 
-    if (!(im->decimal == 0 && im->sheet.form.separator == ';' && strchr(text, '.') != nullptr &&
-          cell_number(text, ',', true, nullptr)) && cell_number(text, im->decimal, may_round, to)) {
+    if (!(im->sheet.decimal == 0 && im->sheet.form.separator == ';' && strchr(text, '.') != nullptr &&
+          cell_number(text, ',', true, nullptr)) && cell_number(text, im->sheet.decimal, may_round, to)) {
         return CLI_OK;
     }
     comma = cell_number(text, ',', may_round, nullptr);
     point = cell_number(text, '.', may_round, nullptr);
     complain("%s:%llu: column %s cannot take \"%.60s\" as a number; %s", im->path, im->sheet.row_line, c->name, text,
              comma && point ? "say what it means with --decimal-comma or --decimal-point"
-             : comma || point ? (im->decimal != 0 ? "it has the other decimal mark" : comma ? "--decimal-comma reads it" : "--decimal-point reads it")
-             : cell_number(text, im->decimal, true, nullptr) ? "it needs more than 64 bits"
-             : im->named == 0 && im->imported == 0 ? "if this is a title, or a header with other names, --skip N leaves it out"
+             : comma || point ? (im->sheet.decimal != 0 ? "it has the other decimal mark" : comma ? "--decimal-comma reads it" : "--decimal-point reads it")
+             : cell_number(text, im->sheet.decimal, true, nullptr) ? "it needs more than 64 bits"
+             : im->named == 0 && im->imported == 0 ? "if it means NULL, name it with .nullvalue; if this is a title, or a "
+                                                     "header with other names, --skip N leaves it out"
                                                    : "correct it, or name it with .nullvalue if it means NULL");
     return CLI_REFUSED;
+}
+
+/* Such as 007 or 12E3, which a number does not give back. */
+static bool is_code(const char *text)
+{
+    return (strpbrk(text, "eE") != nullptr || (text[0] == '0' && isdigit((unsigned char)text[1]))) &&
+           cell_number(text, 0, true, nullptr);
 }
 
 static int put_field(struct import *im, unsigned i, struct buf *to)
@@ -286,6 +316,10 @@ static int put_field(struct import *im, unsigned i, struct buf *to)
         sql_append(to, "NULL", strlen("NULL"));
     } else if (c->takes >= TAKES_NUMBER) {
         rc = put_number(im, c, has_nul ? "\\0" : trim(text), to);
+    } else if (c->takes == TAKES_ANY && c->converts && type != CELL_NUMBER && is_code(text)) {
+        complain("%s:%llu: column %s would turn the text \"%.60s\" into a number; declare it as TEXT", im->path,
+                 im->sheet.row_line, c->name, text);
+        rc = CLI_REFUSED;
     } else if (c->takes == TAKES_ANY && type == CELL_NUMBER) {
         cell_number(text, 0, false, to);
     } else if (type == CELL_BLOB) {
@@ -441,8 +475,8 @@ static bool parse_words(struct import *im, char **words)
             im->is_csv = true;
         } else if (strcmp(option, "-by-position") == 0) {
             im->by_position = true;
-        } else if (im->decimal == 0 && (strcmp(option, "-decimal-comma") == 0 || strcmp(option, "-decimal-point") == 0)) {
-            im->decimal = strcmp(option, "-decimal-comma") == 0 ? ',' : '.';
+        } else if (im->sheet.decimal == 0 && (strcmp(option, "-decimal-comma") == 0 || strcmp(option, "-decimal-point") == 0)) {
+            im->sheet.decimal = strcmp(option, "-decimal-comma") == 0 ? ',' : '.';
         } else if (option[0] != '-' && im->table == NULL) {
             *(im->path == NULL ? &im->path : &im->table) = *words;
         } else {

@@ -193,22 +193,27 @@ static void take_instruction(struct sheet *sh)
     }
 }
 
-static void guess_form(struct sheet *sh)
+static int guess_form(struct sheet *sh)
 {
     const struct sql_file *f = &sh->file;
     const char *p = (char *)f->bytes.data + f->at;
     size_t n = f->bytes.len - f->at;
-    bool is_all_guessed = sh->form.separator == 0 && sh->columns == 0 && sh->skip == 0;
+    bool is_guessed = sh->form.separator == 0, is_all_guessed = is_guessed && sh->columns == 0 && sh->skip == 0;
     char rival = csv_guess(&sh->form, p, n, f->ended, sh->columns);
 
     if (is_all_guessed && sh->form.separator != ',' && may_be_one_column(sh->form, p, n, f->ended)) {
         complain("%s is read as one column, although its rows have %s; if it begins with a title, --skip N "
                  "leaves that out", f->name, name_of(sh->form.separator));
         sh->form.separator = ',';
+    } else if (is_guessed && sh->form.separator == ',' && sh->decimal == ',' && (rival != 0 || sh->columns == 1)) {
+        sh->form.separator = rival != 0 ? rival : ';';
     } else if (rival != 0) {
-        complain("%s is read as separated by %s, but %s would fit too; choose with .separator",
-                 f->name, name_of(sh->form.separator), name_of(rival));
+        complain("%s %s separated by %s, but %s would fit too; choose with .separator%s", f->name,
+                 sh->has_table ? "may be" : "is read as", name_of(sh->form.separator), name_of(rival),
+                 sh->has_table && sh->form.separator == ',' ? ", or with --decimal-comma" : "");
+        return sh->has_table ? CLI_REFUSED : CLI_OK;
     }
+    return CLI_OK;
 }
 
 int sheet_begin(struct sheet *sh)
@@ -222,7 +227,7 @@ int sheet_begin(struct sheet *sh)
     }
     sh->line = 1;
     take_instruction(sh);
-    guess_form(sh);
+    rc = guess_form(sh);
     for (unsigned i = 0; rc == CLI_OK && !sh->has_table && i < sh->skip && (i == 0 || sh->row.n > 0); i++) {
         rc = read_row(sh);
     }

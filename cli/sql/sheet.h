@@ -19,6 +19,7 @@ struct sheet
     unsigned columns;     /* 0: not known yet */
     unsigned skip;
     bool chose_skip;
+    char decimal;      /* the mark; 0: not chosen */
     bool needs_values; /* the table cannot have a row that is all NULL */
     bool has_table;    /* it exists, and sheet_next also gives the rows to skip, since one may be the header */
 

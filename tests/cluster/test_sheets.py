@@ -71,7 +71,6 @@ class TestImport(ScriptTest):
     def test_a_doubt_is_mentioned(self):
         for data, before, rows, said in (
                 (saved([*SHEET, [""] * 3]), "", SHEET, "1 blank row was left out"),
-                ("x;1,5\n", "CREATE TABLE n(a, b);", [["a", "b"], ["x;1", "5"]], "semicolons would fit"),
                 ("a\tb,c,d\n", "", [["a\tb", "c", "d"]], "tabs would fit"),
                 ("tags\na;b\nc;d\n", "", [["tags"], ["a;b"], ["c;d"]], "one column"),
                 (",May\na,b\n", "", [["?", "May"], ["a", "b"]], "--skip 1")):
@@ -113,6 +112,7 @@ class TestMeaning(ScriptTest):
                               ("Nr,Ware,Kosten,Preis\n1,tea,3,9", "--skip 1"),
                               ("id,Ware,price,cost\n1,tea,3,9", "--by-position --skip 1")):
             self.assert_stores([(1, b"tea", 3.0, 6.0, 9.0)], table, data, options)
+        self.assert_stores([(b"Jane", b"Doe")], "first_name TEXT, lastName TEXT", "Last Name,First-Name\nDoe,Jane")
         self.assert_stores([(b"2", b"1")], '"a " TEXT, a TEXT', "a,a \n1,2")
 
     def test_data_may_look_like_names(self):
@@ -148,7 +148,16 @@ class TestMeaning(ScriptTest):
                                 ("--decimal-point", {"1,234.50": 1234.5, "1.234": 1.234, "1,234": 1234, "1'234.5": 1234.5})):
             self.assert_stores([(b"1,5", v) for v in values.values()], "a TEXT, p NUMERIC",
                                "a;p\n" + "".join(f"1,5;{v}\n" for v in values), options)
-        self.assert_stores([(2.0 ** 70,), (1.234,)], "p REAL", f"{2 ** 70}\n1.234")
+        self.assert_stores([(2.0 ** 70,), (1.234,), (float("-inf"),)], "p REAL", f"{2 ** 70}\n1.234\n-Infinity")
+        self.assert_stores([(1234567.5,)], "p REAL", "1\u00a0234\u202f567,5", "--decimal-comma")
+
+    def test_a_decimal_comma_is_not_taken_for_the_separator(self):
+        self.assert_stops("semicolons would fit.*--decimal-comma", "a TEXT, p REAL", "tea;12,50\n")
+        self.assert_stores([(b"tea", 12.5)], "a TEXT, p REAL", "tea;12,50\n", "--decimal-comma")
+
+    def test_a_code_does_not_become_a_number(self):
+        for declared, code in ("STRING", '"007"'), ("UUID", "1234e567"):
+            self.assert_stops(":1: column c .*declare it as TEXT", f"c {declared}", code)
 
     def test_other_types_take_text(self):
         types = "DATE", "DATETIME", "BOOLEAN", "UUID", "JSON", "STRING", "POINT", "INTERVAL", "BLOB", ""
