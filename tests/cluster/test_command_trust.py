@@ -297,7 +297,7 @@ class TestFound(TrustTest):
         (other / "cluster.json").chmod(0o644)
         (other / "node1").mkdir(0o755)
         shutil.copy(other / "node1.pem", other / "node1/flotilla.pem")
-        sqlite3.connect(self.here / "file.db").close()
+        sqlite3.connect(self.here / "file.db").execute("CREATE TABLE IF NOT EXISTS t(x)").connection.close()
         return other, theirs
 
     def give_away(self, directory, user=STRANGER_ID):

@@ -11,6 +11,7 @@
 
 #include "core/error.h"
 #include "daemon/members/read_index.h"
+#include "daemon/db/upkeep.h"
 #include "daemon/members/peers.h"
 #include "tests/unit/fake_worker.h"
 #include "tests/unit/node_fixture.h"
@@ -37,6 +38,7 @@ int setup(void **state)
     f->n->settings.replica_queue_bytes = 1 << 20;
     f->n->settings.max_transaction_bytes = 1 << 20;
     f->n->peers->node = f->n;
+    f->n->upkeep->node = f->n;
     read_index_init(f->n->read_index, f->n);
     assert_int_equal(db_create(f->n, "app", &f->db), FLO_OK);
     run_all(f->db);
