@@ -339,6 +339,14 @@ void credentials_rotate(struct credentials *c, struct rotation_order o)
     on_timer(&c->timer);
 }
 
+/* An order counts from its arrival. Else a command that follows a killed one would plan another rotation. */
+uint64_t credentials_rotating_to(const struct credentials *c)
+{
+    const struct rotation_order *o = c->look != nullptr && c->look->rotation.step != 0 ? &c->look->rotation : &c->rotation;
+
+    return c->renewal.rotating_to == 0 && o->step == 1 ? o->to : c->renewal.rotating_to;
+}
+
 void credentials_note_token(struct credentials *c, const struct token *t)
 {
     struct noted_token seen = {.authority = c->pass->fingerprints[t->secret]};

@@ -95,6 +95,9 @@ int credentials_require_soon(struct credentials *c, uv_loop_t *loop);
 /* Carry out the order on a thread, and take up the new certificate. Takes ownership of o.added. */
 void credentials_rotate(struct credentials *c, struct rotation_order o);
 
+/* The fingerprint of the authority that an unfinished rotation leads to; 0: there is none. */
+uint64_t credentials_rotating_to(const struct credentials *c);
+
 /* Remember a valid token's name, so that a rotation can say whose access ends. */
 void credentials_note_token(struct credentials *c, const struct token *t);
 

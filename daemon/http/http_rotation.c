@@ -45,7 +45,7 @@ static enum MHD_Result show(const struct http_request *req)
                                      "is_settled", is_settled, "members", n_members, "members_index",
                                      (json_int_t)members_index, "signer", hex(has[0]), "other", hex(has[1]), "has_key",
                                      c->renewal.has_file, "error", c->rotation_error, "tokens", tokens, "rotating_to",
-                                     hex(c->renewal.rotating_to)),
+                                     hex(credentials_rotating_to(c))),
                            NULL);
 }
 
