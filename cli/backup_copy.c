@@ -3,12 +3,14 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <locale.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <wctype.h>
 
 #include <sqlite3.h>
 
@@ -60,31 +62,58 @@ bool backup_copy_check_place(const char *path)
     return below == nullptr;
 }
 
-static const char *file_id(const char *path, char id[static 40])
+/* Malloc'd. */
+static char *in_capitals(const char *db)
 {
-    struct stat st = {};
+    locale_t utf8 = must(newlocale(LC_CTYPE_MASK, "C.UTF-8", nullptr)), before = uselocale(utf8);
+    wchar_t wide[DB_NAME_MAX + 1] = {};
+    char *text;
 
-    (void)lstat(path, &st);
-    snprintf(id, 40, "%llx:%llx", (unsigned long long)st.st_dev, (unsigned long long)st.st_ino);
-    return id;
+    (void)mbstowcs(wide, db, DB_NAME_MAX);
+    for (wchar_t *c = wide; *c != 0; c++) {
+        *c = (wchar_t)towupper((wint_t)*c);
+    }
+    text = format("%ls", wide);
+    uselocale(before);
+    freelocale(utf8);
+    return text;
+}
+
+/* Inode numbers do not tell: FUSE gives each spelling its own. So a file is made by one name, and sought by the other. */
+static bool is_same_name(const char *a, const char *b)
+{
+    char *made = format("%s.case-%d-new", a, (int)getpid()), *sought = format("%s.case-%d-new", b, (int)getpid());
+    int fd = open(made, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    bool is_same = fd < 0 || access(sought, F_OK) == 0;
+
+    if (fd >= 0) {
+        close(fd);
+        unlink(made);
+    }
+    free(made);
+    free(sought);
+    return is_same;
 }
 
 void backup_copy_note(json_t *written, const char *path, const char *db)
 {
-    char id[40];
+    char *key = in_capitals(db);
 
-    json_object_set_new(written, file_id(path, id), json_string(db));
+    json_object_set_new(written, key, json_string_nocheck(path));
+    free(key);
 }
 
 bool backup_copy_check_own(json_t *written, const char *path, const char *db)
 {
-    char id[40];
-    const char *owner = json_text(written, file_id(path, id), db);
+    char *key = in_capitals(db);
+    const char *other = json_string_value(json_object_get(written, key));
+    bool is_own = other == nullptr || strcmp(other, path) == 0 || !is_same_name(other, path);
 
-    if (strcmp(owner, db) != 0) {
-        complain("%s is the same file as the copy of %s: choose a disk that tells upper from lower case", path, owner);
+    if (!is_own) {
+        complain("%s is the same file as %s: choose a disk that tells upper from lower case", path, other);
     }
-    return strcmp(owner, db) == 0;
+    free(key);
+    return is_own;
 }
 
 /* A link to a plain file is itself replaced. But /dev/stdout is such a link, too, while the output is redirected. */

@@ -177,14 +177,28 @@ static bool copy_wal(sqlite3 *db, const char *path, int wait_ms)
     return rc == SQLITE_OK && n_copied >= n_frames;
 }
 
-/* If a client of this node holds the write lock and the file lacks commits, the WAL's last frame; else 0.
+static bool wal_is_newer(const char *path)
+{
+    char *name = format("%s-wal", path);
+    struct stat db, wal;
+    bool is_newer = stat(path, &db) == 0 && stat(name, &wal) == 0 && wal.st_size > WAL_HEADER_BYTES &&
+                    (wal.st_mtim.tv_sec != db.st_mtim.tv_sec ? wal.st_mtim.tv_sec > db.st_mtim.tv_sec
+                                                             : wal.st_mtim.tv_nsec >= db.st_mtim.tv_nsec);
+
+    free(name);
+    return is_newer;
+}
+
+/* If a client of this node holds the write lock and the file lacks commits, the WAL's last frame; else 0. A user who
+ * may not read the other files, as just after a chmod, has only their times to go by, and gets UINT32_MAX.
  * Call it only while this process has no connection, whose locks the close would drop. */
 static uint32_t frames_behind_lock(const char *path)
 {
     uint32_t index[WAL_REGION_BYTES / sizeof(uint32_t)];
     struct wal_index_hdr h;
     char *fence = format("%s-fence", path), *shm = format("%s-shm", path);
-    int fd = fence_client_writes_at(fence) ? open(shm, O_RDONLY | O_NONBLOCK | O_CLOEXEC) : -1;
+    bool is_hidden = (access(fence, R_OK) != 0 && errno == EACCES) || (access(shm, R_OK) != 0 && errno == EACCES);
+    int fd = !is_hidden && fence_client_writes_at(fence) ? open(shm, O_RDONLY | O_NONBLOCK | O_CLOEXEC) : -1;
     bool is_behind = fd >= 0 && pread(fd, index, sizeof index, 0) == sizeof index && wal_index_read(index, &h) &&
                      wal_index_backfill(index) < h.mx_frame;
 
@@ -193,7 +207,7 @@ static uint32_t frames_behind_lock(const char *path)
     }
     free(fence);
     free(shm);
-    return is_behind ? h.mx_frame : 0;
+    return is_behind ? h.mx_frame : is_hidden && wal_is_newer(path) ? UINT32_MAX : 0;
 }
 
 /* Programs that never chose WAL mode copy the file without closing their connections. And a node
@@ -241,7 +255,8 @@ static int read_file(const char *path, bool only_if_locked)
     if ((behind == 0 && (only_if_locked || !may_write)) || (may_write && complete_file(path, wait_ms))) {
         return FILE_OP_GO_ON;
     }
-    for (; behind != 0 && frames_behind_lock(path) == behind; sleep_ms(POLL_MS)) {
+    for (uint32_t now; behind != 0 && (now = frames_behind_lock(path)) != 0 && (now == behind || behind == UINT32_MAX);
+         sleep_ms(POLL_MS)) {
         if (run_now() >= deadline) {
             return agent_refuse(EBUSY, path, may_write
                 ? "its latest commits are only in its WAL, because a reader has an older snapshot: end that "

@@ -80,8 +80,8 @@ void undo_see_id(struct undo *u, const char *table, const struct undo_change *c)
         "DELETE FROM undo_ids WHERE tab = ?1 AND id = ?6 AND (owner = ?3 OR (left_at = ?4 OR ?5) AND EXISTS (SELECT 1 "
         "FROM json_each(owner) a CROSS JOIN json_each(?3) b WHERE coalesce((SELECT is_mark FROM undo_marks WHERE tab = ?1 "
         "AND name = a.key), a.type = 'text') AND a.key = b.key AND a.value = b.value COLLATE NOCASE))",
-        "UPDATE undo_ids SET taken_at = ?4, is_alike = (SELECT avg(a.value IS b.value) > 0.5 FROM json_each(owner) a "
-        "CROSS JOIN json_each(?3) b USING (key)) WHERE tab = ?1 AND id = ?6 AND taken_at = 0",
+        ("UPDATE undo_ids SET taken_at = ?4, is_alike = (SELECT avg(a.value IS b.value) > 0.5 FROM json_each(owner) a "
+         "CROSS JOIN json_each(?3) b USING (key)) WHERE tab = ?1 AND id = ?6 AND taken_at = 0"),
         "INSERT INTO undo_firsts VALUES (?1, ?6) ON CONFLICT DO UPDATE SET id = min(id, excluded.id)"};
     json_t *key = json_object_get(c->json, "key"), *id = json_object_iter_value(json_object_iter(key));
     char *before = json_dumps(c->images[BEFORE], JSON_COMPACT), *after = json_dumps(c->images[AFTER], JSON_COMPACT);

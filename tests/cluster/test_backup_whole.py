@@ -111,12 +111,13 @@ class TestOneNode(WholeTest):
         self.assertEqual(done.returncode, 0, done.stderr)
 
     def test_no_copy_replaces_another_of_the_same_run(self):
-        """A hard link gives one file two names, as a disk that ignores case does."""
-        def link(path):
-            if "/c/" in path:
-                os.link(self.folder / "b.db", self.folder / "d.db")
-        self.assertIn("same file as the copy of b", self.all_through_proxy(link, "--force", code=1).stderr)
-        self.assertEqual(self.copied("d"), "b")
+        """The link gives one folder two names, as a disk that ignores case does."""
+        for name in "Ä/x", "ä/x":
+            self.assertEqual(self.cluster.cli("create", name).returncode, 0)
+        self.cli("backup", "--all", self.folder / "apart")
+        (self.folder / "Ä").mkdir()
+        (self.folder / "ä").symlink_to("Ä")
+        self.assertIn("ä/x is the same file as", self.cli("backup", "--all", self.folder, "--force", code=1))
 
     def test_force_replaces_only_plain_files(self):
         fifo, link, output = (self.folder / name for name in ("fifo", "link", "output"))

@@ -12,6 +12,7 @@ import harness
 from running import SHARED, STATIC, Programs
 
 INSERT = "INSERT INTO t VALUES (1)"
+NOBODY = 65534
 WARNING = "may be only in its WAL"
 BACKUP = f"""
 import shutil, sqlite3, subprocess, sys
@@ -117,13 +118,18 @@ class TestCopyUnderLock(Programs, harness.ClusterTest):
     @unittest.skipUnless(os.geteuid() == 0, "takes root")
     def test_for_a_user_who_may_only_read_it_fails(self):
         """Root obeys a file's mode without its capabilities."""
+        fence = f"{self.path}-fence"
+        os.chown(self.path, NOBODY, -1)
+        self.path.chmod(0o640)
+        harness.wait_for("the other files to follow", lambda: os.stat(fence).st_mode & 0o777 == 0o640, 60)
         reader, p = self.program(1, SHARED), self.program(1, SHARED)
         reader.do("BEGIN; SELECT * FROM t")
         p.do(f"{INSERT}; BEGIN IMMEDIATE")
-        self.path.chmod(0o440)
-        said = self.under_run("setpriv", "--bounding-set=-dac_override", "--inh-caps=-all", "cp", self.path, self.copy,
-                              fails=True)
-        self.assertIn("this user may not checkpoint it", said)
+        for _ in "with the other files", "without them":
+            said = self.under_run("setpriv", "--bounding-set=-dac_override,-dac_read_search", "--inh-caps=-all", "cp",
+                                  self.path, self.copy, fails=True)
+            self.assertIn("this user may not checkpoint it", said)
+            os.chown(fence, NOBODY, NOBODY)
 
     def test_beside_an_older_reader_it_fails(self):
         reader, p = self.program(1, SHARED), self.program(1, STATIC)

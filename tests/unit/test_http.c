@@ -1410,8 +1410,8 @@ static void test_backup_refused(void **state)
         int rc;
         long code;
     } cases[] = {{FLO_NOTFOUND, 404}, {FLO_BUSY, 503}, {FLO_DESYNCED, 503},
-                 {FLO_SHUTDOWN, 503}, {FLO_IO, 500}, {FLO_MISMATCH, 409},
-                 {FLO_TIMEOUT, 503}};
+                 {FLO_IO, 500}, {FLO_MISMATCH, 409}, {FLO_TIMEOUT, 503},
+                 {FLO_SHUTDOWN, 404}}; /* the catalog lacks it, so it was dropped */
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         store.begin_rc = cases[i].rc;
