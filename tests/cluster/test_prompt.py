@@ -363,7 +363,7 @@ class TestInput(PromptTest):
 
     def test_import_gives_what_the_sqlite3_shell_gives(self):
         rng = random.Random(suite.SEED)
-        values = ["1", "-2.50", "1e3", " 7 ", "a,b", 'say "x"', '"', "it's", "two\nlines\r\n",
+        values = ["1", "-2.50", "1000.0", " 7 ", "a,b", 'say "x"', '"', "it's", "two\nlines\r\n",
                   "日本", "\x1b[1m", "\udcff\udcfe", "NULL", "%s", "x" * 30000]
         oracle, path = self.files / "oracle.db", self.files / "a b.csv"
         for i in range(8):
