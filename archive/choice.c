@@ -186,14 +186,16 @@ static int choose_in_era(const struct search *s, size_t k, int64_t time_us, stru
     const struct era *e = &s->eras[k];
     const struct archived_line *l = &s->lines[e->place];
     const struct label *label = &l->inv.label;
+    bool is_last = k + 1 == s->n || e[1].place != e->place;
     char time[MOMENT_TIME_BYTES];
 
-    *out = (struct choice){CHOICE_LIVE, l, {e->from_txid, e->to_txid, time_us}};
+    *out = (struct choice){CHOICE_LIVE, l, {e->from_txid, e->to_txid, time_us},
+                           is_last && label->state == LINE_OPEN && time_us > e->to_us};
     if (e->from_txid == 0 && time_us < l->inv.from.time_us &&
         (time_us < label->origin.time_us || l->inv.from.position.txid == 1)) {
         out->aim.to_txid = 0; /* it was still empty */
     }
-    if ((k + 1 < s->n && e[1].place == e->place) || label->state == LINE_OPEN) {
+    if (!is_last || label->state == LINE_OPEN) {
         return FLO_OK;
     }
     if (label_is_dropped(label) && time_us >= label->dropped_us) {

@@ -43,6 +43,7 @@ struct choice
     } kind;
     const struct archived_line *line;
     struct aim aim;
+    bool is_after_end; /* the time is after all that an open line tells of */
 };
 
 /* Among the lines of one name. FLO_NOTFOUND: the archive cannot tell how the database was then; and

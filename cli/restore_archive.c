@@ -166,7 +166,7 @@ static void tell_of_earlier(const struct archived_line *earlier, const struct in
 }
 
 /* After its last file, a database was either idle or no longer archived. Only a roster tells which. */
-static bool reaches(const struct run *run, const struct inventory *inv)
+static bool reaches(const struct run *run)
 {
     const struct archive_reader *r = &run->reader;
     char time[MOMENT_TIME_BYTES];
@@ -175,8 +175,7 @@ static bool reaches(const struct run *run, const struct inventory *inv)
     for (const struct archived_cluster *c = r->clusters; c < r->clusters + r->n_clusters; c++) {
         until_us = c->counts && c->roster.until_us > until_us ? c->roster.until_us : until_us;
     }
-    if (run->wanted.by_txid || wants_last(run) || until_us == 0 || inv->label.state != LINE_OPEN ||
-        run->wanted.time_us <= until_us || run->wanted.time_us <= inv->to.time_us) {
+    if (until_us == 0 || run->wanted.time_us <= until_us) {
         return true;
     }
     complain("the archive may lack commits up to that time: its cluster had stopped sending by %s. Without --at, "
@@ -225,7 +224,7 @@ static void plan(struct run *run, const struct archived_line *lines, size_t n)
     for (const struct archived_line *l = lines; l < c.line; l++) {
         tell_of_earlier(l, inv);
     }
-    if (!reaches(run, inv)) {
+    if (c.is_after_end && !reaches(run)) {
         fail(run, lines->db, CLI_REFUSED);
     } else if (!is_restored(run, inv)) {
         run->items[run->n_items++].choice = c;
