@@ -56,7 +56,7 @@ int load_args_parse(struct load_args *a, int argc, char **argv,
         {"seconds", ARG_STORM, .number = &a->seconds, .min = 1, .max = 86400},
         {"chaos", ARG_STORM, .flag = &a->chaos},
         {"faults", ARG_STORM, .text = &a->faults},
-        {NULL}};
+        {}};
     int rc = args_parse_with(&a->common, own, argc, argv,
                              allowed | ARG_LOAD | ARG_DIR | ARG_NODES | ARG_DB | ARG_HISTORY | ARG_OUTPUT, command, usage);
 

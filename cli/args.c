@@ -107,7 +107,7 @@ static void take_common_rows(struct taken *t, struct args *a, uint64_t allowed)
         {"snapshot", ARG_SNAPSHOT, .flag = &a->snapshot},
         {"step", ARG_STEP, .flag = &a->step},
         {"sql", ARG_SQL, .flag = &a->sql},
-        {NULL}};
+        {}};
 
     take_rows(t, rows, allowed);
 }

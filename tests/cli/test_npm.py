@@ -67,7 +67,7 @@ def clone():
     """A copy of the sources: npm compiles in the folder that it links to."""
     folder = pathlib.Path(harness.make_directory()) / "clone"
     built = shutil.ignore_patterns("*.o", "*.so", "*.a", ".deps", ".dirstamp", "__pycache__")
-    for name in "core", "ext", "npm", "doc":
+    for name in "build-aux", "core", "ext", "npm", "doc":
         shutil.copytree(harness.SOURCE / name, folder / name, ignore=built)
     for name in "package.json", "README.md", "LICENSE", "configure.ac", ".gitignore":
         shutil.copy(harness.SOURCE / name, folder)
@@ -171,7 +171,7 @@ class TestInstall(unittest.TestCase):
         with tarfile.open(tarball()) as packed:
             files = {n.removeprefix("package/") for n in packed.getnames()}
         others = {f for f in files if not re.fullmatch(r"(core|ext)/\w+\.[ch]", f)}
-        self.assertEqual(others, {"package.json", "README.md", "LICENSE", "npm/README.md",
+        self.assertEqual(others, {"package.json", "README.md", "LICENSE", "build-aux/compiler", "npm/README.md",
                                   "npm/index.js", "npm/index.d.ts", "npm/install.js"})
         self.install(tarball())
         self.assertLess(tarball().stat().st_size, 300_000)
