@@ -223,6 +223,8 @@ class TestOwnNameIsLoopback(NamesTest):
         set_hosts("127.0.1.1 db1.test")
         self.assertRegex(self.cluster.cli(*init).stderr, "db1.test means 127.0.1.1.*/etc/hosts")
         set_hosts("127.0.1.1 db1.test", f"{self.REAL} db1.test")
+        # The next test needs the ports, which a killed daemon does not give up at once.
+        self.addCleanup(wait_for, "free ports", lambda: not subprocess.check_output(["ss", "-Hltn"]), PATIENCE)
         self.addCleanup(harness.end_daemons, self.cluster.base)
         done = self.cluster.cli(*init)
         self.assertEqual(done.returncode, 0, done.stderr)
