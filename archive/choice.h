@@ -43,7 +43,7 @@ struct choice
     } kind;
     const struct archived_line *line;
     struct aim aim;
-    bool is_after_end; /* the time is after all that an open line tells of */
+    bool is_after_end; /* the line is open, and the wanted time is after its last moment */
 };
 
 /* Among the lines of one name. FLO_NOTFOUND: the archive cannot tell how the database was then; and

@@ -57,8 +57,8 @@ static bool print_lines(FILE *f)
     return true;
 }
 
-/* By then, a cluster that goes on sending has replaced the roster. It follows a clock that is set back,
- * or one jump forward would vouch for moments that were never sent. */
+/* By then, a cluster that goes on sending has replaced the roster. This time goes back with the clock:
+ * otherwise, after one jump forward, the roster would claim moments that were never sent. */
 static int64_t next_until_us(void)
 {
     int64_t until_us = wall_us() - (uptime_us() - all.sent_at) + 2 * RENEW_US + all.interval_us;
@@ -316,7 +316,7 @@ void tasks_open_archive(const char *cluster_name, bool may_make)
 
 /* ---- A survey ------------------------------------------------------------------------------ */
 
-/* A line that has diverged still counts, until its end is restored. */
+/* A diverged line has commits that the cluster lost, so it is reported until its last state has been restored. */
 static void survey_line(const struct task *t, const struct label *listed)
 {
     bool is_restored = listed < &t->lines[t->n_lines - 1] && listed[1].lost_us == 0;

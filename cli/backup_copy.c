@@ -62,7 +62,7 @@ bool backup_copy_check_place(const char *path)
     return below == nullptr;
 }
 
-/* Malloc'd. */
+/* The name in upper case, also beyond ASCII. The caller frees it. */
 static char *in_capitals(const char *db)
 {
     locale_t utf8 = must(newlocale(LC_CTYPE_MASK, "C.UTF-8", nullptr)), before = uselocale(utf8);
@@ -79,7 +79,8 @@ static char *in_capitals(const char *db)
     return text;
 }
 
-/* Inode numbers do not tell: FUSE gives each spelling its own. So a file is made by one name, and sought by the other. */
+/* Does the disk take both paths for one? FUSE gives each spelling its own inode number, so this creates a file
+ * under one spelling and looks for it under the other. */
 static bool is_same_name(const char *a, const char *b)
 {
     char *made = format("%s.case-%d-new", a, (int)getpid()), *sought = format("%s.case-%d-new", b, (int)getpid());

@@ -214,8 +214,8 @@ static int copy_one(const struct nodes *n, const struct args *a, unsigned stall_
 /* ---- All ----------------------------------------------------------------- */
 
 /* A rename is a new name and a drop, and may come at any time. So the databases are listed again after each pass.
- * The next one copies those that are new; and, if one has vanished or its name is another's by now, those that have
- * changed, since it may have replaced any of them. */
+ * The next pass copies the new ones. If a database has vanished, or its name was reused, it may have been renamed
+ * over any other, so that pass also copies those that have changed. */
 struct all
 {
     json_t *copies, *failed; /* owned; what was copied, and the names of the others */

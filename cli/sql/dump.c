@@ -250,7 +250,7 @@ int sql_dump(struct sql *s, char **words)
     json_t *result = NULL;
     int rc;
 
-    s->needs_latest = is_alone; /* it may be somebody's backup */
+    s->needs_latest = is_alone; /* a dump may be somebody's backup */
     rc = is_alone ? sql_do(s, "BEGIN") : CLI_OK;
     s->depth += is_alone;
     if (rc == CLI_OK) {

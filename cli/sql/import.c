@@ -30,7 +30,7 @@ struct column
 {
     const char *name; /* borrowed from known */
     int takes, not_null, needs_value;
-    int converts;   /* its affinity turns a text into a number where it can */
+    int converts;   /* the column's affinity turns text such as 007 into a number */
     bool is_padded; /* the header has a space after the separator, and so have the rows */
     unsigned long long words, numbers; /* how many of its fields looked like that */
 };
@@ -148,7 +148,7 @@ static int create_table(struct import *im)
 
 /* ---- The header ------------------------------------------------------------------------------ */
 
-/* "Last Name", last-name, last_name and lastName. */
+/* True if the names differ only in case, blanks, "-" and "_", as "Last Name" and last_name do. */
 static bool is_alike(const char *a, const char *b)
 {
     static const char gaps[] = " \t-_";
@@ -290,7 +290,7 @@ static int put_number(const struct import *im, const struct column *c, const cha
     return CLI_REFUSED;
 }
 
-/* Such as 007 or 12E3, which a number does not give back. */
+/* True for a text such as 007 or 12E3, whose spelling would be lost in a number. */
 static bool is_code(const char *text)
 {
     return (strpbrk(text, "eE") != nullptr || (text[0] == '0' && isdigit((unsigned char)text[1]))) &&

@@ -74,7 +74,7 @@ struct sql
     int out_rc; /* for sql_flush */
     bool to_terminal;
     bool timer, echo;
-    bool needs_latest; /* a read fails unless it sees all that is committed */
+    bool needs_latest; /* requests are linearizable, so they fail without a majority */
     bool bail;       /* a file ends at its first error */
     bool has_failed; /* one has gone on after an error */
     int interrupt;   /* readable once Ctrl-C was pressed; -1: that ends the program */

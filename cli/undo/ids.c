@@ -106,7 +106,8 @@ static const char *id_of(struct undo *u, const struct undo_table *t, const char 
                      t->has_hidden_rowid ? undo_list(u, &t->address, column, "") : "NULL");
 }
 
-/* SQLite reuses only the highest id. Below a row that has been there all along, a row that is much alike was updated. */
+/* SQLite reuses only the highest id. So a row was updated, not replaced, if it kept most of its values and a row
+ * with a higher id existed throughout. */
 static void forget_updates(struct undo *u, const struct undo_table *t)
 {
     undo_exec(u, undo_text(u,

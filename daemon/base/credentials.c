@@ -339,7 +339,8 @@ void credentials_rotate(struct credentials *c, struct rotation_order o)
     on_timer(&c->timer);
 }
 
-/* An order counts from its arrival. Else a command that follows a killed one would plan another rotation. */
+/* A first step counts as soon as it is ordered. Otherwise a `cert rotate` that follows a killed one would see no
+ * rotation, and plan a second one. */
 uint64_t credentials_rotating_to(const struct credentials *c)
 {
     const struct rotation_order *o = c->look != nullptr && c->look->rotation.step != 0 ? &c->look->rotation : &c->rotation;

@@ -49,7 +49,7 @@ static void list_row(const struct http_request *req, const struct db_row *row, j
     db_status_of(req->node, row, &d);
     snprintf(d.name, sizeof d.name, "%s", visible_label(req, row->name));
     item = status_database_json(&d);
-    json_object_set_new(item, "created", json_integer((json_int_t)row->created)); /* tells a name's databases apart */
+    json_object_set_new(item, "created", json_integer((json_int_t)row->created)); /* changes if the name is reused */
     if (json_array_append_new(*list, item) != 0) {
         json_decref(*list);
         *list = NULL;

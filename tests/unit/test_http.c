@@ -1411,7 +1411,7 @@ static void test_backup_refused(void **state)
         long code;
     } cases[] = {{FLO_NOTFOUND, 404}, {FLO_BUSY, 503}, {FLO_DESYNCED, 503},
                  {FLO_IO, 500}, {FLO_MISMATCH, 409}, {FLO_TIMEOUT, 503},
-                 {FLO_SHUTDOWN, 404}}; /* the catalog lacks it, so it was dropped */
+                 {FLO_SHUTDOWN, 404}}; /* a database that the catalog lacks was dropped */
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         store.begin_rc = cases[i].rc;
