@@ -10,6 +10,7 @@
 #include "core/clock.h"
 #include "core/entry_impl.h"
 #include "core/error.h"
+#include "core/registry_table.h"
 #include "core/setting_lines.h"
 #include "core/wal.h"
 
@@ -235,6 +236,18 @@ static int decode_setting(struct cursor *c, struct record *r)
     return setting_text_decode(c, change, sizeof change) == FLO_OK && setting_change_valid(change) ? FLO_OK : FLO_CORRUPT;
 }
 
+int registry_change_decode(struct cursor *c, struct registry_line *change)
+{
+    char text[REGISTRY_LINE_BYTES];
+    struct cursor line;
+
+    if (setting_text_decode(c, text, sizeof text) != FLO_OK) {
+        return FLO_CORRUPT;
+    }
+    line = cursor_of(text, strlen(text));
+    return registry_line_parse(&line, change) && line.n == 0 ? FLO_OK : FLO_CORRUPT;
+}
+
 static int decode_body(struct cursor *c, struct record *r, bool in_parcel)
 {
     int rc = FLO_OK;
@@ -245,6 +258,11 @@ static int decode_body(struct cursor *c, struct record *r, bool in_parcel)
         rc = r->db[0] == '\0' ? program_lease_decode(c, &r->lease) : FLO_CORRUPT;
     } else if (r->kind == RECORD_SETTING) {
         rc = r->db[0] == '\0' ? decode_setting(c, r) : FLO_CORRUPT;
+    } else if (r->kind == RECORD_REGISTRY) {
+        struct registry_line change;
+
+        r->setting = *c;
+        rc = r->db[0] == '\0' ? registry_change_decode(c, &change) : FLO_CORRUPT;
     } else if (!db_name_valid(r->db)) {
         rc = FLO_CORRUPT;
     } else if (r->kind == RECORD_TRANSACTION) {
@@ -266,7 +284,7 @@ int record_decode(const void *data, size_t n, struct record *r)
     if (c.bad || bytes != n || n % 8 != 0 || zero != 0) {
         return FLO_CORRUPT;
     }
-    if (kind < RECORD_TRANSACTION || kind > RECORD_SETTING) {
+    if (kind < RECORD_TRANSACTION || kind > RECORD_REGISTRY) {
         return FLO_VERSION;
     }
     out.kind = kind == RECORD_PARCEL ? RECORD_TRANSACTION : (enum record_kind)kind;
@@ -400,6 +418,14 @@ int record_encode_setting(struct buf *out, const char *change)
     int rc = record_put_header(out, RECORD_SETTING, "");
 
     assert(setting_change_valid(change));
+    return end_record(out, start, rc == FLO_OK ? setting_text_encode(out, change) : rc);
+}
+
+int record_encode_registry(struct buf *out, const char *change)
+{
+    size_t start = out->len;
+    int rc = record_put_header(out, RECORD_REGISTRY, "");
+
     return end_record(out, start, rc == FLO_OK ? setting_text_encode(out, change) : rc);
 }
 

@@ -69,6 +69,8 @@
  *
  *   u64 n, bytes       the change (core/setting_lines.h); padded to 8
  *
+ * REGISTRY (format 7) is a SETTING in form, with a change of the registry (core/registry_table.h).
+ *
  * Each page occurs once in a transaction, in ascending page order. An unknown
  * kind, encoding or magic is FLO_VERSION: the node stops, never skips. */
 #ifndef FLOTILLA_ENTRY_H
@@ -86,7 +88,7 @@
 
 /* The newest format that is read here. 2 has PARCELs; 3 has names that are paths (db_name.h), and
  * any number of databases; 4 has times; 5 has PROGRAMs; 6 has SETTINGs and stopped programs;
- * 7 has joint entries. */
+ * 7 has joint entries and the REGISTRY. */
 #ifndef ENTRY_FORMAT
 #define ENTRY_FORMAT 7
 #endif
@@ -98,6 +100,7 @@
 #define ENTRY_FORMAT_TIME 4
 #define ENTRY_FORMAT_FLOOR 6 /* every release that the handshake lets in reads it */
 #define ENTRY_FORMAT_JOINT 7
+#define ENTRY_FORMAT_REGISTRY 7
 
 enum record_kind {
     RECORD_TRANSACTION = 1,
@@ -105,7 +108,8 @@ enum record_kind {
     RECORD_DROP = 3,
     RECORD_MEMBER = 4,
     RECORD_PROGRAM = 6,
-    RECORD_SETTING = 7
+    RECORD_SETTING = 7,
+    RECORD_REGISTRY = 8
 };
 
 /* What the handshake between nodes has room for, less its NUL. */
@@ -125,7 +129,7 @@ struct record
     char db[DB_NAME_MAX + 1];    /* "" unless it is about a database */
     struct member_record member; /* for RECORD_MEMBER only */
     struct program_lease lease;  /* for RECORD_PROGRAM only */
-    struct cursor setting;       /* for RECORD_SETTING only: its body, borrowed */
+    struct cursor setting;       /* for RECORD_SETTING and RECORD_REGISTRY: its body, borrowed */
     /* The rest for RECORD_TRANSACTION only. */
     uint64_t txid;
     uint64_t before;
@@ -186,6 +190,11 @@ int program_lease_decode(struct cursor *c, struct program_lease *lease);
 int record_encode_setting(struct buf *out, const char *change);
 int setting_text_encode(struct buf *out, const char *text);
 int setting_text_decode(struct cursor *c, char *text, size_t size);
+
+/* And for REGISTRY. */
+struct registry_line;
+int record_encode_registry(struct buf *out, const char *change);
+int registry_change_decode(struct cursor *c, struct registry_line *change);
 
 /* Walk the images of a decoded record: c starts as cursor_of(r->images.data,
  * r->images.len). Writes the page into image (page_size bytes) and its number

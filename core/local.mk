@@ -52,6 +52,7 @@ core_sources = \
     core/replica_file_sum.c core/replica_own.c core/replica_restore.c core/replica_touched.c \
     core/replica_view.c \
     core/secure.c core/secure.h \
+    core/registry_table.c core/registry_table.h \
     core/setting_lines.c core/setting_lines.h \
     core/sigbus.c core/sigbus.h core/statx.h \
     core/tripwire.c core/tripwire.h \

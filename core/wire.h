@@ -422,6 +422,9 @@ enum wire_relay_step {
  * that has not changed. stored: the digest of the list on its disk. No answer. */
 #define WIRE_DENYLIST(F) F(u64, stored) F(blob, text)
 
+/* To the leader: a change of the registry (daemon/members/registry.h). No answer. Since 16. */
+#define WIRE_REGISTRY(F) F(blob, change)
+
 /* The version of the sender's program, on a new link. No answer. */
 #define WIRE_PROGRAM(F) F(str, version)
 
@@ -568,6 +571,7 @@ enum wire_relay_step {
     M(ALIVE, alive, 58)                       \
     M(STORED, stored, 59)                     \
     M(DENYLIST, denylist, 60)                 \
+    M(REGISTRY, registry, 110)                \
     M(PROGRAM, program, 61)                   \
     M(VOUCH, vouch, 62)                       \
     M(RUNNER, runner, 63)                     \

@@ -21,6 +21,7 @@
 #include "daemon/leader/leader.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
+#include "daemon/members/registry.h"
 #include "daemon/programs/programs.h"
 #include "daemon/raft/raft_guard.h"
 
@@ -104,6 +105,11 @@ static struct db *apply_record(struct node *n, const void *bytes, size_t len,
         case RECORD_SETTING:
             if (!config_apply(n, rec.setting)) {
                 die("setting", FLO_CORRUPT);
+            }
+            break;
+        case RECORD_REGISTRY:
+            if (!registry_apply(n, rec.setting, this_index(n))) {
+                die("registry", FLO_CORRUPT);
             }
             break;
     }
@@ -245,6 +251,7 @@ int manifest_encode(const struct node *n, uint64_t index, struct buf *out)
     rc = rc != FLO_OK ? rc : members_encode(n->members, out);
     rc = rc != FLO_OK ? rc : programs_encode(n, out);
     rc = rc != FLO_OK ? rc : config_encode(n, out);
+    rc = rc != FLO_OK ? rc : registry_encode(n, out);
     rc = rc != FLO_OK ? rc : buf_pad(out, 8);
     if (rc != FLO_OK) {
         return rc;
@@ -557,7 +564,8 @@ static int restore(struct raft_fsm *fsm, struct raft_buffer *buf)
             die("manifest", FLO_CORRUPT);
         }
     }
-    if (!members_decode(n->members, &c) || !programs_decode(n, &c) || !config_decode(n, &c) || !is_padding(&c)) {
+    if (!members_decode(n->members, &c) || !programs_decode(n, &c) || !config_decode(n, &c) || !registry_decode(n, &c) ||
+        !is_padding(&c)) {
         die("manifest", FLO_CORRUPT);
     }
     drop_others(n);

@@ -19,6 +19,7 @@
  *   then, from format 5 on: u32 the last lease's number; u32 n;
  *             n × the body of a PROGRAM
  *   then, from format 6 on: the cluster's settings, as the body of a SETTING
+ *   then, unless it is empty: the registry's text (core/registry_table.h), in the same form
  *
  * valid if and only if the magic matches, bytes is the buffer's length, the
  * hash is that of all that follows it, and these parts fill it but

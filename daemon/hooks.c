@@ -52,6 +52,7 @@ static void replayed(struct node *n)
     struct db *next;
 
     n->replayed = true;
+    registry_replayed(n);
     log_tail_close(n->log_tail);
     log_info("replayed", "index=%llu",
              (unsigned long long)raft_last_applied(&n->raft));
@@ -303,6 +304,9 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
             break;
         case MSG_DENYLIST:
             revocation_hear(n, from, m);
+            break;
+        case MSG_REGISTRY:
+            registry_hear(n, m);
             break;
         case MSG_FOLDER_GONE:
             folders_handle(n, m);

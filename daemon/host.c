@@ -66,6 +66,7 @@ static void finished(struct worker *w)
     catalog_close(n->catalog);
     log_tail_close(n->log_tail);
     credentials_close(n->credentials);
+    registry_close(n);
     uv_close((uv_handle_t *)&n->sigterm, NULL);
     uv_close((uv_handle_t *)&n->sigint, NULL);
     uv_close((uv_handle_t *)&n->sighup, NULL);
@@ -271,6 +272,7 @@ static void tick(uv_timer_t *timer)
     sessions_tick(n);
     relay_tick(n);
     revocation_tick(n);
+    registry_tick(n);
     leases_kick(n);
     leases_renew(n);
     parcels_tick(n->parcels);
@@ -782,7 +784,8 @@ static int start_all(struct node *n, uv_loop_t *loop, const struct settings *s)
         return rc;
     }
     members_init(n->members, n);
-    rc = start_credentials(n);
+    rc = registry_open(n);
+    rc = rc != FLO_OK ? rc : start_credentials(n);
     rc = rc != FLO_OK ? rc : start_transport(n);
     rc = rc != FLO_OK ? rc : start_threads(n);
     rc = rc != FLO_OK ? rc : http_start(&n->http, loop, n, s->http, n->errmsg, sizeof n->errmsg);

@@ -41,6 +41,7 @@
 #include "daemon/members/home.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
+#include "daemon/members/registry.h"
 #include "daemon/raft/backend.h"
 #include "daemon/raft/raft_guard.h"
 #include "daemon/raft/transport.h"
@@ -65,6 +66,7 @@ struct host
     struct config config;
     struct programs programs;
     struct peers peers;
+    struct registry registry;
     struct catalog catalog;
     struct new_files new_files;
     struct gate gate;
@@ -102,6 +104,7 @@ static inline void host_connect(struct host *h)
     h->node.config = &h->config;
     h->node.programs = &h->programs;
     h->node.peers = &h->peers;
+    h->node.registry = &h->registry;
     h->node.catalog = &h->catalog;
     h->node.new_files = &h->new_files;
     h->node.gate = &h->gate;

@@ -85,6 +85,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/members/read_index.c daemon/members/read_index.h \
     daemon/members/early_commit.c daemon/members/early_commit.h daemon/members/early_rules.h \
     daemon/members/encryption.c daemon/members/encryption.h \
+    daemon/members/registry.c daemon/members/registry.h \
     daemon/members/revocation.c daemon/members/revocation.h \
     daemon/members/bootstrap.c daemon/members/bootstrap.h \
     daemon/members/log_divergence.c daemon/members/log_divergence.h \

@@ -19,6 +19,7 @@
 
 #define TOKEN_NAME_MAX (REVOKED_BYTES - 1)
 #define TOKEN_BYTES 1024 /* more than the longest, with its NUL */
+#define TOKEN_NONCE_CHARS 22
 #define TOKEN_OWN_NAME "flotilla" /* of the tokens that the command makes for itself */
 #define TOKEN_GROUP_NAME "flotilla-group" /* names the token that a node keeps for its directory's group */
 
@@ -37,6 +38,8 @@ struct token
     uint32_t last_day;
     unsigned secret; /* from token_check: which of the secrets it was made with */
     struct scope scope; /* limited only for the roles read and write */
+    char nonce[TOKEN_NONCE_CHARS + 1]; /* "": it has none */
+    bool has_history;   /* it may read what was erased before it was made */
 };
 
 /* Letters, digits, '-' and '_'. */

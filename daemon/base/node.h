@@ -166,6 +166,7 @@ struct node
     struct read_index *read_index;
     struct confirmation *confirmation;
     struct peers *peers;
+    struct registry *registry;
     struct proposal *proposals;
     struct leader_view view;
     uint64_t led_until; /* uv_now() when the last ready leader was lost sight of */

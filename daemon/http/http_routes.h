@@ -72,6 +72,7 @@ struct http_request
     enum role role;      /* the caller's; for the database that the path names, if any */
     enum access shown;   /* ACCESS_OK: the caller has shown a valid token; else why not */
     struct token token;  /* that token, if it is genuine; else all zeros */
+    uint64_t history_from; /* the log index of the earliest state that the caller may see; see members/tokens.h */
     const struct route *route;    /* NULL: none takes it */
     struct http_path path;        /* with a route: the database that the path names */
     char allow[HTTP_ALLOW_BYTES]; /* without a route: the methods that the path takes */

@@ -26,6 +26,8 @@ static const struct
                     "check that name, and the name servers in this machine's /etc/resolv.conf"},
     [NOTICE_LOOPBACK] = {"name_is_loopback", "listens on loopback only", LOOPBACK_REMEDY},
     [NOTICE_CLOCK] = {"clock_behind", "cannot use its certificate yet", "it works again once the clocks are right"},
+    [NOTICE_AUTHORITY_EXPOSED] = {"authority_exposed", "uses an authority that a removed machine held",
+                                  "run 'flotilla cert rotate'; until then that machine can pose as a node to clients"},
     [NOTICE_WAL_HELD] = {"wal_held", "cannot checkpoint", WAL_HELD_REMEDY},
     [NOTICE_MEMBER_TOO_OLD] = {"member_too_old", "refuses a member whose release is too old", HANDSHAKE_UPGRADE},
     [NOTICE_HISTORY_FILLING] = {"history_filling", "is fetching history that it has missed",

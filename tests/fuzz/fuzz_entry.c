@@ -16,6 +16,7 @@
 
 #include "core/entry_impl.h"
 #include "core/error.h"
+#include "core/registry_table.h"
 #include "core/setting_lines.h"
 #include "core/txn_builder.h"
 #include "core/wal.h"
@@ -173,15 +174,16 @@ static void build(struct cursor c)
 
 static void check_simple(const struct record *r, const void *data, size_t n)
 {
-    char change[SETTING_CHANGE_BYTES] = "";
+    char change[REGISTRY_LINE_BYTES] = "";
     struct cursor body = r->setting;
     struct buf out;
 
-    buf_init(&out, 1024);
-    REQUIRE(r->kind != RECORD_SETTING || setting_text_decode(&body, change, sizeof change) == FLO_OK);
+    buf_init(&out, 4096);
+    REQUIRE(r->kind < RECORD_SETTING || setting_text_decode(&body, change, sizeof change) == FLO_OK);
     REQUIRE((r->kind == RECORD_MEMBER    ? record_encode_member(&out, &r->member)
              : r->kind == RECORD_PROGRAM ? record_encode_program(&out, &r->lease)
              : r->kind == RECORD_SETTING ? record_encode_setting(&out, change)
+             : r->kind == RECORD_REGISTRY ? record_encode_registry(&out, change)
                                          : record_encode_simple(&out, r->kind, r->db)) == FLO_OK);
     REQUIRE(out.len == n && memcmp(out.data, data, n) == 0);
     buf_close(&out);
@@ -215,7 +217,7 @@ static void check_record(const void *data, size_t n)
         REQUIRE(rc == FLO_CORRUPT || rc == FLO_VERSION);
         return;
     }
-    REQUIRE(r.kind == RECORD_MEMBER || r.kind == RECORD_PROGRAM || r.kind == RECORD_SETTING || db_name_valid(r.db));
+    REQUIRE(r.kind == RECORD_MEMBER || r.kind == RECORD_PROGRAM || r.kind >= RECORD_SETTING || db_name_valid(r.db));
     if (r.kind != RECORD_TRANSACTION) {
         check_simple(&r, data, n);
         return;
