@@ -13,6 +13,7 @@
 #include "core/dirfile.h"
 #include "core/error.h"
 #include "trust/guest_keys.h"
+#include "trust/pepper.h"
 #include "trust/renew.h"
 
 static int read_bundle(struct bundle *b, const char *path)
@@ -134,7 +135,10 @@ static int check_authority(const struct bundle *b, const char *path)
  * nodes then. */
 static int write_guest_keys(const struct bundle *b, uint64_t identity, const char *dir)
 {
-    if (guest_keys_update(dir, b->secrets.bytes[0], b->node, identity, NULL) != FLO_OK) {
+    struct pepper pepper = pepper_read(dir);
+    struct secrets seasoned = pepper_season(&pepper, &b->secrets);
+
+    if (guest_keys_update(dir, seasoned.bytes[0], b->node, identity, NULL) != FLO_OK) {
         complain("%s/%s: %s; run this with sudo, or as the directory's owner", dir, GUEST_KEY_FILE,
                  strerror(errno));
         return CLI_REFUSED;

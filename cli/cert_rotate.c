@@ -93,6 +93,7 @@ static int check_node(const struct rotation *r, unsigned i)
 /* This node's file is at most one step from any member, so its certificates and its secret suit them all. */
 static int ask_nodes(struct rotation *r)
 {
+    char *dir;
     int rc;
 
     targets_forget(&r->t, r->f);
@@ -103,7 +104,9 @@ static int ask_nodes(struct rotation *r)
     if (read_private(r->authority_file, NULL, &r->authority) != CLI_OK) {
         return CLI_USAGE;
     }
-    login_use(r->authority, NULL);
+    dir = directory_of(r->authority_file);
+    login_use(r->authority, NULL, dir);
+    free(dir);
     rc = targets_of_own_node(&r->t, r->args->dir);
     if (rc == CLI_OK) {
         targets_ask(&r->t, "/_raft/rotation", r->f);
@@ -249,7 +252,7 @@ static void say_tokens(const struct rotation *r)
     json_t *names = must(json_object()), *authority;
     const char *name;
 
-    printf("All tokens and invitations of the old authority end with step 3.\nTokens that the nodes have lately seen in use:");
+    printf("All tokens and invitations of the old authority end with step 3.\nTokens that the cluster has recorded:");
     for (unsigned i = 0; i < r->t.n; i++) {
         json_object_foreach(json_at(r->f[i].json, "tokens"), name, authority)
         {

@@ -441,6 +441,14 @@ static int watch(const struct order *o, const char *http, uint64_t deadline, cha
             *again = true; /* it may have been killed: ask the next leader */
             return CLI_TIMEOUT;
         }
+        /* The command runs on the machine that is being removed, or with its authority. */
+        if (login_is_shut_out(*doc) && strcmp(o->verb, "remove") == 0) {
+            return CLI_OK;
+        }
+        if (login_is_shut_out(*doc)) {
+            complain("the old node is shut out, and with it this command: see 'flotilla member list' on a member");
+            return CLI_TIMEOUT;
+        }
         if (is_followed(o, *doc)) {
             return CLI_TIMEOUT;
         }
@@ -451,6 +459,11 @@ static int watch(const struct order *o, const char *http, uint64_t deadline, cha
         sleep_ms(POLL_MS);
     }
     return say_late();
+}
+
+static bool is_one_of(const char *verb, const char *a, const char *b)
+{
+    return strcmp(verb, a) == 0 || strcmp(verb, b) == 0;
 }
 
 static int carry_out(const struct order *o, const struct args *a,
@@ -473,8 +486,11 @@ static int carry_out(const struct order *o, const struct args *a,
         }
         rc = watch(o, http, deadline, &told, &again, &doc);
     }
-    if (rc == CLI_OK && !o->is_quiet) {
+    if (rc == CLI_OK && !o->is_quiet && !login_is_shut_out(doc)) {
         show(doc, a->json);
+    }
+    if (rc == CLI_OK && !o->is_quiet && is_one_of(o->verb, "remove", "replace") && login_authorities() != NULL) {
+        warn_of_kept_keys(o->id, http);
     }
     json_decref(doc);
     free(http);
@@ -545,11 +561,6 @@ static bool is_verb(const char *word)
     return false;
 }
 
-static bool is_one_of(const char *verb, const char *a, const char *b)
-{
-    return strcmp(verb, a) == 0 || strcmp(verb, b) == 0;
-}
-
 /* What would have no effect is not taken. */
 static unsigned options_of(const char *verb)
 {
@@ -592,9 +603,6 @@ static int run(int argc, char **argv)
         o.path = path_of(&o, &a);
         rc = carry_out(&o, &a, timeout_s);
         free(o.path);
-    }
-    if (rc == CLI_OK && is_one_of(o.verb, "remove", "replace") && login_authorities() != NULL) {
-        warn_of_kept_keys(o.id);
     }
     return rc;
 }

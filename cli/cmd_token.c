@@ -8,9 +8,12 @@
 #include "cli/authority.h"
 #include "cli/cli.h"
 #include "cli/layout.h"
+#include "cli/record.h"
 #include "cli/revoke.h"
+#include "core/dirfile.h"
 #include "core/error.h"
 #include "trust/bundle.h"
+#include "trust/denylist.h"
 #include "trust/issue.h"
 #include "trust/pem.h"
 #include "trust/token.h"
@@ -19,7 +22,8 @@
 
 static const char usage[] =
     "usage: flotilla token ROLE NAME [--database PATTERN]… [--days N]\n"
-    "                      [--authority FILE | --dir DIR] [-o table|json]\n"
+    "                      [--with-history] [--dir DIR | --nodes HOST:PORT,…]\n"
+    "                      [--authority FILE] [-o table|json]\n"
     "       flotilla token revoke NAME [--dir DIR | --nodes HOST:PORT,…]\n"
     "                      [--authority FILE] [--timeout S] [-o table|json]\n"
     "\n"
@@ -35,19 +39,21 @@ static const char usage[] =
     "  write    also writing, with SQL and the key-value API\n"
     "  admin    also administration: members, resync, drain, drop\n"
     "\n"
-    "  revoke   make all nodes refuse the tokens of that name. With --nodes or\n"
-    "           --timeout, exit code 4 if some have not confirmed it; they learn it\n"
-    "           when they connect again\n"
+    "  revoke   make all nodes refuse the tokens of that name. Exit code 1 if the\n"
+    "           cluster knows no such token, and 4 if some nodes have not confirmed\n"
+    "           it; they learn it when they connect again\n"
     "\n"
     "  NAME              whom it is for: letters, digits, - and _\n"
     "  --database P      for read and write: only this database, or with a final *\n"
     "                    all with that prefix, as in 'tenants/acme/*'. Up to 16 times\n"
     "  --days N          expire after N days (default: until the cluster's secret\n"
     "                    is replaced, see 'flotilla cert rotate')\n"
+    "  --with-history    it may also read what was erased before it was made, as\n"
+    "                    the role admin always may\n"
     "  --authority FILE  made by 'flotilla cert' (default ./authority.pem)\n"
     "  --dir DIR         instead, the directory of a node, or of a cluster that\n"
     "                    'flotilla cluster start' made (default ./run)\n"
-    "  --nodes LIST      for revoke: nodes to ask; one is enough\n"
+    "  --nodes LIST      nodes to tell; one is enough\n"
     "  --timeout S       for revoke: seconds to wait for all nodes (default 10)\n"
     "  -o, --output F    table (default): the token alone; or json\n";
 
@@ -84,9 +90,9 @@ static const char *option_of(const struct args *a, const char *file)
     return a->authority != NULL || a->dir != NULL || strcmp(file, INSTALLED_AUTHORITY) == 0 ? NULL : "--authority";
 }
 
-static int read_secrets(const struct args *a, struct secrets *s)
+static int read_secrets(const struct args *a, const char *file, struct secrets *s)
 {
-    char *file = secret_file(a), *text;
+    char *text;
     int rc = read_private(file, option_of(a, file), &text);
 
     if (rc == CLI_OK) {
@@ -96,8 +102,21 @@ static int read_secrets(const struct args *a, struct secrets *s)
         }
         issue_forget(text);
     }
-    free(file);
     return rc;
+}
+
+/* For when no node answers: by the authority's own list, or by that of the node beside it. */
+static bool is_revoked(const char *file, const struct secrets *s, const char *name)
+{
+    char *dir = directory_of(file), *text = must(malloc(DENYLIST_BYTES_MAX + 1));
+    struct denylist list = {};
+    bool yes = token_is_revoked(s, name) || (dirfile_read(dir, DENYLIST_FILE, text, DENYLIST_BYTES_MAX + 1) == FLO_OK &&
+                                             denylist_merge(&list, s, text, strlen(text)) == FLO_OK && denylist_has(&list, s, name));
+
+    denylist_close(&list);
+    free(text);
+    free(dir);
+    return yes;
 }
 
 static int revoke_name(const struct args *a)
@@ -145,29 +164,57 @@ static int take_scope(const struct args *a, struct token *t)
     return CLI_OK;
 }
 
-static int make(const struct args *a, enum role role)
+/* t is valid. */
+static int issue(const struct args *a, const char *file, struct token *t, char text[TOKEN_BYTES])
 {
-    struct token t = {.role = role};
-    char text[TOKEN_BYTES];
     struct secrets s;
-    int rc;
+    int rc = read_secrets(a, file, &s);
 
-    if (a->nodes != NULL || a->timeout != NULL) {
-        complain("token: a token is made without asking a node; --nodes and --timeout go with revoke");
-        return CLI_USAGE;
-    }
-    rc = take_scope(a, &t);
-    if (rc == CLI_OK) {
-        rc = read_secrets(a, &s);
-    }
     if (rc != CLI_OK) {
         return rc;
     }
-    t.last_day = a->days != 0 ? (uint32_t)(time(NULL) / DAY_S) + a->days : 0;
-    strcpy(t.name, a->words[1]); /* valid: it fits */
-    if (token_make(&s, &t, text) != FLO_OK || token_check(&s, text, time(NULL), &t) != FLO_OK) {
-        complain("token: tokens for %s were revoked; choose another name", t.name);
+    if (is_revoked(file, &s, t->name)) {
+        complain("token: tokens for %s were revoked; choose another name", t->name);
         return CLI_REFUSED;
+    }
+    (void)token_make(&s, t, text);
+    switch (record_in_cluster(a, &(struct to_record){t->name, text, file, s.bytes[0], t->last_day, 0})) {
+        case RECORDED:
+            return CLI_OK;
+        case RECORDED_AT_USE:
+            complain("note: no node with a leader was reached, so the cluster records this token at its first use. "
+                     "That must come before any member's removal; otherwise make it on a node, or with --nodes");
+            return CLI_OK;
+        case RECORDED_NEVER:
+            complain("warning: a member still runs 0.5.0, so this token has access to the whole history");
+            t->nonce[0] = '\0';
+            (void)token_make(&s, t, text);
+            return CLI_OK;
+        default:
+            return CLI_REFUSED;
+    }
+}
+
+static int make(const struct args *a, enum role role, bool has_history)
+{
+    struct token t = {.role = role, .last_day = a->days != 0 ? (uint32_t)(time(NULL) / DAY_S) + a->days : 0};
+    char text[TOKEN_BYTES], *file;
+    int rc = take_scope(a, &t);
+
+    if (rc != CLI_OK) {
+        return rc;
+    }
+    if (a->timeout != NULL) {
+        complain("token: --timeout goes with revoke");
+        return CLI_USAGE;
+    }
+    strcpy(t.name, a->words[1]); /* valid: it fits */
+    token_add_nonce(&t, has_history);
+    file = secret_file(a);
+    rc = issue(a, file, &t, text);
+    free(file);
+    if (rc != CLI_OK) {
+        return rc;
     }
     if (a->json) { /* nothing in there needs quoting */
         printf("{\"role\": \"%s\", \"name\": \"%s\", \"token\": \"%s\"}\n", a->words[0], t.name, text);
@@ -180,11 +227,12 @@ static int make(const struct args *a, enum role role)
 int cmd_token(int argc, char **argv)
 {
     struct args a;
-    bool revokes;
-    int role, rc = args_parse(&a, argc, argv,
-                              ARG_TWO_WORDS | ARG_DAYS | ARG_AUTHORITY | ARG_DIR | ARG_OUTPUT | ARG_SCOPE |
-                                  ARG_NODES | ARG_TIMEOUT,
-                              "token", usage);
+    bool revokes, has_history = false;
+    const struct arg_option own[] = {{"with-history", ARG_DAYS, .flag = &has_history}, {}};
+    int role, rc = args_parse_with(&a, own, argc, argv,
+                                   ARG_TWO_WORDS | ARG_DAYS | ARG_AUTHORITY | ARG_DIR | ARG_OUTPUT | ARG_SCOPE |
+                                       ARG_NODES | ARG_TIMEOUT,
+                                   "token", usage);
 
     if (rc != -1) {
         return rc;
@@ -199,9 +247,9 @@ int cmd_token(int argc, char **argv)
         complain("token: a name must have 1 to %d letters, digits, - and _", TOKEN_NAME_MAX);
         return CLI_USAGE;
     }
-    if (strcmp(a.words[1], TOKEN_OWN_NAME) == 0) {
-        complain("token: %s is reserved for this command; choose another", TOKEN_OWN_NAME);
+    if (strcmp(a.words[1], TOKEN_OWN_NAME) == 0 || (!revokes && strcmp(a.words[1], TOKEN_GROUP_NAME) == 0)) {
+        complain("token: %s is reserved for this command; choose another", a.words[1]);
         return CLI_USAGE;
     }
-    return revokes ? revoke_name(&a) : make(&a, (enum role)role);
+    return revokes ? revoke_name(&a) : make(&a, (enum role)role, has_history);
 }

@@ -36,7 +36,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/cmd_status.c \
     cli/status_local_files.c cli/status_local_files.h \
     cli/cmd_sync_status.c \
-    cli/cmd_token.c cli/revoke.c cli/revoke.h \
+    cli/cmd_token.c cli/record.c cli/record.h cli/revoke.c cli/revoke.h \
     cli/cmd_verify.c \
     cli/cmd_watch.c \
     cli/fetch.c cli/fetch.h \

@@ -10,16 +10,19 @@
 #include "archive/system_ca.h"
 #include "cli/authority.h"
 #include "cli/cli.h"
+#include "cli/fetch.h"
 #include "cli/layout.h"
 #include "cli/route.h"
 #include "cli/trusted.h"
 #include "core/address.h"
+#include "core/dirfile.h"
 #include "core/error.h"
 #include "core/moment.h"
 #include "core/nodefile.h"
 #include "trust/bundle.h"
 #include "trust/issue.h"
 #include "trust/pem.h"
+#include "trust/signature.h"
 #include "trust/token.h"
 
 #define DAY_S 86400
@@ -32,6 +35,7 @@ static struct
     char *source;            /* the file that shows that there are certificates; NULL: none */
     char *authorities;       /* PEM; NULL: none known */
     char token[TOKEN_BYTES]; /* "": none */
+    char signature[SIGNATURE_BYTES]; /* of the token; "": none */
     bool open_here;          /* loopback addresses are asked in plain text */
     bool only_monitors;
     bool is_group;           /* the token and the authorities are from GROUP_TOKEN_FILE */
@@ -63,6 +67,16 @@ static void make_token(const struct secrets *s)
     if (token_make(s, &t, login.token) != FLO_OK) {
         login.token[0] = '\0';
     }
+}
+
+/* After a removal the secret alone proves nothing (trust/signature.h). path: the file that has this text. */
+static void sign_token(const char *path, const char *text)
+{
+    char *dir = directory_of(path), key[NODE_KEY_BYTES + 1];
+
+    (void)signature_make(dirfile_read(dir, NODE_KEY_FILE, key, sizeof key) == FLO_OK ? key : text, login.token, login.signature);
+    explicit_bzero(key, sizeof key);
+    free(dir);
 }
 
 static void set_source(const char *path)
@@ -117,6 +131,7 @@ static int take_authority(const char *path, const char *option)
         login.authorities = only_certificates(text);
         if (login.token[0] == '\0') {
             make_token(&s);
+            sign_token(path, text);
         }
         rc = CLI_OK;
     }
@@ -135,6 +150,7 @@ static int take_token(const char *path, const char *option)
     if (login.token[0] == '\0' && read_private(path, option, &text) == CLI_OK &&
         certificates_overlap(text, login.authorities) && pem_secrets(text, &s) == FLO_OK) {
         make_token(&s);
+        sign_token(path, text);
     }
     cli_quiet = false;
     issue_forget(text);
@@ -176,8 +192,9 @@ static bool no_node_has(const char *home, const char *name)
     return none;
 }
 
-void login_use(const char *pem, const char *token)
+void login_use(const char *pem, const char *token, const char *dir)
 {
+    char *path = format("%s/" AUTHORITY_FILE, dir);
     struct secrets s;
 
     login.looked = true;
@@ -188,6 +205,8 @@ void login_use(const char *pem, const char *token)
     if (token == NULL && pem_secrets(pem, &s) == FLO_OK) {
         make_token(&s);
     }
+    sign_token(path, pem);
+    free(path);
 }
 
 /* For a user who may not read the certificate in the directory `home`. */
@@ -305,9 +324,12 @@ static int without_authority_cb(void *arg, char *remote, char *local, int remote
 const char *login_prepare(CURL *c, const char *base)
 {
     bool encrypted = is_encrypted(base), shows_token = encrypted && login.token[0] != '\0';
+    bool signs = shows_token && login.signature[0] != '\0';
 
-    curl_easy_setopt(c, CURLOPT_HTTPAUTH, shows_token ? CURLAUTH_BEARER : CURLAUTH_BASIC);
-    curl_easy_setopt(c, CURLOPT_XOAUTH2_BEARER, shows_token ? login.token : NULL);
+    curl_easy_setopt(c, CURLOPT_HTTPAUTH, shows_token && !signs ? CURLAUTH_BEARER : CURLAUTH_BASIC);
+    curl_easy_setopt(c, CURLOPT_XOAUTH2_BEARER, shows_token && !signs ? login.token : NULL);
+    curl_easy_setopt(c, CURLOPT_USERNAME, signs ? login.signature : NULL);
+    curl_easy_setopt(c, CURLOPT_PASSWORD, signs ? login.token : NULL);
     curl_easy_setopt(c, CURLOPT_PREREQFUNCTION,
                      needs_protection(base) && !encrypted ? without_authority_cb : NULL);
     if (encrypted && login.authorities != NULL) {
@@ -334,6 +356,11 @@ char *login_follow(const char *from, const char *address)
         return NULL;
     }
     return format("%s%s", is_encrypted(from) && !is_encrypted(address) && !login.is_group ? "https://" : "", address);
+}
+
+bool login_is_shut_out(json_t *answer)
+{
+    return strcmp(json_text(answer, "error.code", ""), "token_not_recorded") == 0;
 }
 
 const char *login_advice(const char *code)

@@ -18,6 +18,7 @@
 #define FLOTILLA_CLI_LOGIN_H
 
 #include <curl/curl.h>
+#include <jansson.h>
 
 /* Before login_find: look at this authority first. The caller trusts it; path is borrowed. */
 void login_prefer(const char *path);
@@ -33,8 +34,8 @@ bool login_is_for_monitor(void);
 int login_find(const char *home, const char *option);
 
 /* Instead of login_find, for a machine that sets itself up: trust the certificates in that PEM text, and
- * show that token. With a NULL token, one is made from the text's secret. */
-void login_use(const char *pem, const char *token);
+ * show that token. With a NULL token, one is made from the text's secret. It is signed with the node key in dir. */
+void login_use(const char *pem, const char *token, const char *dir);
 
 /* After login_find: the certificates of the authorities, as PEM; NULL: none is known. */
 const char *login_authorities(void);
@@ -52,6 +53,9 @@ char *login_follow(const char *from, const char *address);
 /* If a request failed for one of the reasons above: the cause, and what to do; malloc'd.
  * Else NULL. error: curl's words. */
 char *login_explain(CURLcode rc, const char *error);
+
+/* Does this answer say that a removal has ended this machine's rights? */
+bool login_is_shut_out(json_t *answer);
 
 /* What to do if a node has refused with this error code; NULL: the node's message is enough. */
 const char *login_advice(const char *code);

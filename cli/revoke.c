@@ -85,16 +85,21 @@ static const char *explain(const char *state)
     return "has not confirmed that it saved the revocation: see its log";
 }
 
-static int report(json_t *answer, const struct args *a, const char *name)
+static int report(json_t *answer, const struct args *a, const char *name, bool is_known)
 {
     json_t *nodes = json_at(answer, "nodes");
 
     if (a->json) {
         print_json(json_incref(answer));
-    } else {
+    } else if (is_known) {
         say(stdout, a->revoke != NULL ? "Invitation %s is revoked on %u of %zu nodes\n"
                                       : "The tokens of %s are revoked on %u of %zu nodes\n",
             name, count(answer, "revoked"), json_array_size(nodes));
+    }
+    if (!is_known) {
+        complain("the cluster has recorded nothing of the name %s: check its spelling and case. If it was made away from the "
+                 "cluster and never used, %u of %zu nodes now refuse it", name, count(answer, "revoked"), json_array_size(nodes));
+        return CLI_REFUSED;
     }
     if (json_flag(answer, "confirmed")) {
         return CLI_OK;
@@ -132,6 +137,7 @@ static int tell_nodes(const struct targets *t, const struct args *a, const char 
     uint64_t deadline = now_ms() + 1000ull * timeout_s;
     struct fetch f[MEMBERS_MAX];
     json_t *answer = ask_all(t, name, f);
+    bool is_known = a->revoke != NULL && strcmp(a->revoke, name) != 0; /* the user has the invitation itself */
     int rc;
 
     while (answer != NULL && !json_flag(answer, "confirmed") && now_ms() < deadline) {
@@ -139,7 +145,10 @@ static int tell_nodes(const struct targets *t, const struct args *a, const char 
         sleep_ms(POLL_MS);
         answer = ask_all(t, name, f);
     }
-    rc = answer != NULL ? report(answer, a, name) : report_failure(t, f);
+    for (unsigned i = 0; i < t->n; i++) { /* 0.5.0 cannot tell */
+        is_known = is_known || (f[i].code / 100 == 2 && !json_is_false(json_at(f[i].json, "known")));
+    }
+    rc = answer != NULL ? report(answer, a, name, is_known) : report_failure(t, f);
     targets_forget(t, f);
     return rc;
 }
@@ -147,7 +156,7 @@ static int tell_nodes(const struct targets *t, const struct args *a, const char 
 int revoke_tokens(const struct args *a, const char *name, const char *authority, const char *option)
 {
     unsigned timeout_s = TIMEOUT_S;
-    bool is_noted = false, is_enough;
+    bool is_noted = false;
     struct targets t;
     int rc = args_timeout(a, "token revoke", &timeout_s);
 
@@ -158,19 +167,16 @@ int revoke_tokens(const struct args *a, const char *name, const char *authority,
     if (rc != CLI_OK) {
         return rc;
     }
-    /* An authority may be kept offline. Scripts for earlier releases, which had neither option, count
-     * on success once it has the name. */
-    is_enough = is_noted && a->nodes == NULL && a->timeout == NULL;
-    if (is_enough && a->dir == NULL && !targets_have_default()) {
+    if (is_noted && a->nodes == NULL && a->dir == NULL && !targets_have_default()) {
         complain("noted in %s, but THE NODES STILL ACCEPT THE TOKENS: run this again with --nodes "
                  "HOST:PORT, or make and install new certificates: 'flotilla cert node', and 'flotilla cert install'",
                  authority);
-        return CLI_OK;
+        return CLI_UNREACHABLE;
     }
     rc = targets_find(&t, a);
     if (rc == CLI_OK) {
         rc = tell_nodes(&t, a, name, timeout_s);
     }
     targets_close(&t);
-    return is_enough ? CLI_OK : rc;
+    return rc;
 }

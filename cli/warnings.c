@@ -6,6 +6,8 @@
 #include <time.h>
 
 #include "cli/cli.h"
+#include "cli/login.h"
+#include "core/entry.h"
 
 #define DAY_S 86400
 #define WARN_DAYS 42 /* as the nodes do */
@@ -160,9 +162,18 @@ void warnings_show(const struct fetch *f, unsigned n)
     }
 }
 
-void warn_of_kept_keys(unsigned node)
+void warn_of_kept_keys(unsigned node, const char *leader)
 {
-    complain("warning: the old directory of node %u keeps the cluster's secret and, after init or join, its authority. "
-             "Whoever has it can still read, write and invite: run 'flotilla leave' there, or shut it out with "
-             "'flotilla cert rotate' on a member", node);
+    struct fetch f;
+
+    fetch_init(&f, leader, "/status");
+    fetch_all(&f, 1);
+    if (json_number(f.json, "format", 0) >= ENTRY_FORMAT_REGISTRY || login_is_shut_out(f.json)) {
+        complain("the cluster accepts nothing more from the old directory of node %u. If that held the authority, it can "
+                 "pose as a node to clients until you run 'flotilla cert rotate' on a member", node);
+    } else {
+        complain("warning: the old directory of node %u may still read, write and invite, because a member runs 0.5.0 or "
+                 "the leader did not answer: shut it out with 'flotilla cert rotate' on a member", node);
+    }
+    fetch_close(&f);
 }

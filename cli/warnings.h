@@ -8,7 +8,7 @@
  * f: n answers to /status. */
 void warnings_show(const struct fetch *f, unsigned n);
 
-/* On stderr, after that node was removed or replaced. */
-void warn_of_kept_keys(unsigned node);
+/* On stderr, after that node was removed or replaced. leader: its HTTP address. */
+void warn_of_kept_keys(unsigned node, const char *leader);
 
 #endif

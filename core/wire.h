@@ -422,8 +422,9 @@ enum wire_relay_step {
  * that has not changed. stored: the digest of the list on its disk. No answer. */
 #define WIRE_DENYLIST(F) F(u64, stored) F(blob, text)
 
-/* To the leader: a change of the registry (daemon/members/registry.h). No answer. Since 16. */
-#define WIRE_REGISTRY(F) F(blob, change)
+/* To the leader: a change of the registry (daemon/members/registry.h). pepper: the index of the last removal that the
+ * sender knows of. No answer. Since 16. */
+#define WIRE_REGISTRY(F) F(u64, pepper) F(blob, change)
 
 /* The version of the sender's program, on a new link. No answer. */
 #define WIRE_PROGRAM(F) F(str, version)

@@ -16,6 +16,7 @@
 #include "daemon/fsm.h"
 #include "daemon/raft/begin.h"
 #include "daemon/members/identity.h"
+#include "daemon/members/registry.h"
 #include "daemon/survivor.h"
 
 /* The fork keeps the cluster's settings, except those that tie it to the original. */
@@ -33,6 +34,20 @@ static int keep_settings(struct node *n)
         rc = dirfile_write(n->settings.dir, SETTING_LINES_FILE, lines);
     }
     return rc == FLO_OK ? 0 : settings_fail("%s/" SETTING_LINES_FILE ": %s", n->settings.dir, flo_strerror(rc));
+}
+
+/* Of the registry, it keeps who may use the databases. Its members and tokens are the original's. */
+static int keep_access(struct node *n)
+{
+    struct registry_table all = {};
+    const struct registry_entry *e;
+    int rc = registry_table_read(&all, n->settings.dir);
+
+    for (size_t at = 0; rc == FLO_OK && (e = registry_table_next(&all, "access/", &at)) != NULL;) {
+        rc = registry_table_set(&n->registry->log, e->key, e->value, e->index);
+    }
+    registry_table_close(&all);
+    return rc == FLO_OK || rc == FLO_NOTFOUND ? 0 : settings_fail("%s/" REGISTRY_FILE ": %s", n->settings.dir, flo_strerror(rc));
 }
 
 static int make_manifest(const struct survivor *s, struct buf *out)
@@ -116,6 +131,7 @@ int fork_data(const char *dir)
     }
     rc = survivor_build(&s);
     rc = rc != 0 ? rc : keep_settings(s.node);
+    rc = rc != 0 ? rc : keep_access(s.node);
     rc = rc != 0 ? rc : replace_log(&s, kept);
     rc = rc != 0 ? rc : move_past(dir, kept);
     if (rc != 0) {

@@ -15,6 +15,7 @@
 #include "daemon/members/lacks.h"
 #include "daemon/members/presence.h"
 #include "daemon/members/proposal.h"
+#include "daemon/members/removal.h"
 #include "daemon/members/revocation.h"
 #include "daemon/members/rollback.h"
 #include "daemon/members/standing.h"
@@ -82,6 +83,9 @@ static void changed(struct node *n)
         } else {
             v.ready = false;
         }
+    }
+    if (removal_follow(n)) {
+        client_links_cut(n->client_links, 0); /* a removed machine could have made any guest's key */
     }
     if (v.id != n->view.id && v.id != 0) {
         n->counters.leader_changes++;
@@ -306,7 +310,7 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
             revocation_hear(n, from, m);
             break;
         case MSG_REGISTRY:
-            registry_hear(n, m);
+            registry_hear(n, from, m);
             break;
         case MSG_FOLDER_GONE:
             folders_handle(n, m);

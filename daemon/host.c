@@ -42,7 +42,9 @@
 #include "daemon/sql/worker.h"
 #include "daemon/members/encryption.h"
 #include "daemon/members/identity.h"
+#include "daemon/members/removal.h"
 #include "daemon/members/revocation.h"
+#include "daemon/members/tokens.h"
 #include "daemon/raft/begin.h"
 #include "daemon/recover_db.h"
 
@@ -273,6 +275,8 @@ static void tick(uv_timer_t *timer)
     relay_tick(n);
     revocation_tick(n);
     registry_tick(n);
+    removal_tick(n);
+    tokens_tick(n);
     leases_kick(n);
     leases_renew(n);
     parcels_tick(n->parcels);
@@ -500,6 +504,7 @@ static int start_credentials(struct node *n)
     snprintf(c->cluster, sizeof c->cluster, "%s", n->settings.cluster);
     c->node = n->settings.id;
     c->identity = n->identity;
+    c->pepper = pepper_in(registry_current(n));
     rc = credentials_open(c, n->fresh, why);
     if (rc != FLO_OK) {
         return fail(n, rc, n->settings.dir, why);
@@ -514,6 +519,7 @@ static int start_transport(struct node *n)
     struct transport_hooks hooks = {.data = n,
                                     .check_identity = check_identity,
                                     .knows_identity = knows_identity,
+                                    .trusts = removal_trusts,
                                     .heard_of = heard_of,
                                     .present = vouch_present,
                                     .presented = vouch_presented,

@@ -86,6 +86,8 @@ daemon_libdaemon_a_SOURCES = \
     daemon/members/early_commit.c daemon/members/early_commit.h daemon/members/early_rules.h \
     daemon/members/encryption.c daemon/members/encryption.h \
     daemon/members/registry.c daemon/members/registry.h \
+    daemon/members/removal.c daemon/members/removal.h \
+    daemon/members/tokens.c daemon/members/tokens.h \
     daemon/members/revocation.c daemon/members/revocation.h \
     daemon/members/bootstrap.c daemon/members/bootstrap.h \
     daemon/members/log_divergence.c daemon/members/log_divergence.h \
@@ -194,7 +196,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/http/access.c daemon/http/access.h \
     daemon/http/http_invitation.c \
     daemon/http/http_config.c daemon/http/http_rotation.c \
-    daemon/http/http_revoke.c daemon/http/visible.c daemon/http/visible.h \
+    daemon/http/http_revoke.c daemon/http/http_token.c daemon/http/visible.c daemon/http/visible.h \
     daemon/http/arrivals.c daemon/http/arrivals.h \
     daemon/http/listen.c daemon/http/listen.h daemon/http/places.c daemon/http/places.h \
     daemon/http/http.c daemon/http/http.h daemon/http/http_backup.c daemon/http/http_backup_at.c \

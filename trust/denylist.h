@@ -18,6 +18,9 @@
 
 #include "trust/secret.h"
 
+/* No release lets a database's name begin with "flotilla.pem", so this file cannot collide with one. */
+#define DENYLIST_FILE "flotilla.pem.revoked"
+
 #define DENYLIST_LINE 42
 #define DENYLIST_NAMES_MAX 10000
 #define DENYLIST_LINES_MAX 24000 /* for two secrets, and for names added while nodes were apart */

@@ -12,7 +12,8 @@
  * proof       HMAC-SHA-256 of all bytes before it, with a key derived from the cluster's secret
  *
  * It is well-formed if and only if it has exactly these parts, and the addresses consist of
- * ADDRESS_CHARACTERS and commas. Nodes store nothing, so each of them can check any invitation. */
+ * ADDRESS_CHARACTERS and commas. Every node can check any invitation. How many machines it admits is in the
+ * registry (daemon/members/tokens.h). */
 #ifndef FLOTILLA_INVITATION_H
 #define FLOTILLA_INVITATION_H
 

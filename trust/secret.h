@@ -22,9 +22,6 @@ struct secrets
 void secret_for_tokens(const uint8_t secret[SECRET_BYTES], uint8_t key[SECRET_BYTES]);
 void secret_for_invitations(const uint8_t secret[SECRET_BYTES], uint8_t key[SECRET_BYTES]);
 
-/* What replaces a secret for tokens, invitations and guests after a removal (pepper.h). */
-void secret_with_pepper(const uint8_t secret[SECRET_BYTES], const char *pepper, uint8_t out[SECRET_BYTES]);
-
 /* Tells secrets apart, and so the authorities that they come with. It need not be kept secret. Never 0. */
 uint64_t secret_fingerprint(const uint8_t secret[SECRET_BYTES]);
 

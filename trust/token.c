@@ -25,6 +25,23 @@ int role_of_name(const char *name)
     return -1;
 }
 
+void token_add_nonce(struct token *t, bool has_history)
+{
+    uint8_t random[16];
+
+    randombytes_buf(random, sizeof random);
+    sodium_bin2base64(t->nonce, sizeof t->nonce, random, sizeof random, VARIANT);
+    t->nonce[0] = has_history ? 'h' : 'n';
+}
+
+void token_hash(const char *text, char out[TOKEN_HASH_BYTES])
+{
+    uint8_t hash[TOKEN_HASH_BYTES / 2];
+
+    crypto_generichash(hash, sizeof hash, (const uint8_t *)text, strlen(text), nullptr, 0);
+    sodium_bin2hex(out, TOKEN_HASH_BYTES, hash, sizeof hash);
+}
+
 bool token_name_valid(const char *s)
 {
     size_t n = strspn(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_");
@@ -58,10 +75,10 @@ static bool is_valid(const struct token *t)
 /* All that stands before the proof, into out; its length. */
 static size_t print_claim(const struct token *t, char out[TOKEN_BYTES])
 {
-    size_t n = (size_t)snprintf(out, TOKEN_BYTES, "%s.%s.%" PRIu32, role_names[t->role], t->name,
-                                t->last_day);
+    size_t n = (size_t)snprintf(out, TOKEN_BYTES, "%s.%s.%" PRIu32 "%s%s", role_names[t->role], t->name,
+                                t->last_day, t->nonce[0] != '\0' ? "-" : "", t->nonce);
 
-    static_assert(SCOPE_BYTES_MAX * 4 / 3 + 128 < TOKEN_BYTES, "the longest token fits");
+    static_assert(SCOPE_BYTES_MAX * 4 / 3 + 160 < TOKEN_BYTES, "the longest token fits");
     if (scope_is_limited(&t->scope)) {
         out[n++] = '.';
         sodium_bin2base64(out + n, TOKEN_BYTES - n, (const uint8_t *)t->scope.text,
@@ -101,8 +118,14 @@ static bool parse(const char *text, struct token *t)
     int role, end = 0;
 
     *t = (struct token){0};
-    if (sscanf(text, "%7[a-z].%32[^.].%9" SCNu32 ".%n", name, t->name, &t->last_day, &end) != 3 ||
-        end == 0) {
+    if (sscanf(text, "%7[a-z].%32[^.].%9" SCNu32 "%n", name, t->name, &t->last_day, &end) != 3) {
+        return false;
+    }
+    if (text[end] == '-' && strcspn(text + end + 1, ".") == TOKEN_NONCE_CHARS) {
+        memcpy(t->nonce, text + end + 1, TOKEN_NONCE_CHARS);
+        end += 1 + TOKEN_NONCE_CHARS;
+    }
+    if (text[end++] != '.') {
         return false;
     }
     if (last_dot >= text + end &&

@@ -1,14 +1,16 @@
 /* Tokens: what lets somebody use a node's HTTP port, and for what.
  *
- *   monitor.prometheus.0.Kx3…        ROLE.NAME.DAY.PROOF
- *   write.acme.0.KmFjbWUvCg.9fQ…     ROLE.NAME.DAY.SCOPE.PROOF
+ *   monitor.prometheus.0-n7Qx….Kx3…        ROLE.NAME.DAY-NONCE.PROOF
+ *   write.acme.0-hTd2….KmFjbWUvCg.9fQ…     ROLE.NAME.DAY-NONCE.SCOPE.PROOF
  *
  * DAY: the last on which it is good, counted from 1970; 0: it does not end. PROOF: 43
- * characters, made with the cluster's secret, so every node can check a token that it
- * never saw, and nothing has to be stored.
+ * characters, made with the cluster's secret, so every node can check a token that it never saw.
  *
- * SCOPE: the text of scope.h in base64url. The proof covers it, and releases that know no scopes
- * refuse a token of five parts. */
+ * NONCE: h if the token has access to the history, else n, and then random characters, so that a removed machine
+ * cannot make the same token again. Tokens of 0.5.0 and those that nodes make for themselves lack "-NONCE", and have
+ * that access.
+ *
+ * SCOPE: the text of scope.h in base64url. The proof covers it. */
 #ifndef FLOTILLA_TOKEN_H
 #define FLOTILLA_TOKEN_H
 
@@ -20,6 +22,7 @@
 #define TOKEN_NAME_MAX (REVOKED_BYTES - 1)
 #define TOKEN_BYTES 1024 /* more than the longest, with its NUL */
 #define TOKEN_NONCE_CHARS 22
+#define TOKEN_HASH_BYTES 33
 #define TOKEN_OWN_NAME "flotilla" /* of the tokens that the command makes for itself */
 #define TOKEN_GROUP_NAME "flotilla-group" /* names the token that a node keeps for its directory's group */
 
@@ -39,8 +42,18 @@ struct token
     unsigned secret; /* from token_check: which of the secrets it was made with */
     struct scope scope; /* limited only for the roles read and write */
     char nonce[TOKEN_NONCE_CHARS + 1]; /* "": it has none */
-    bool has_history;   /* it may read what was erased before it was made */
 };
+
+void token_add_nonce(struct token *t, bool has_history);
+
+/* May it read what was erased before it was made? */
+static inline bool token_has_history(const struct token *t)
+{
+    return t->nonce[0] != 'n' || t->role == ROLE_ADMIN;
+}
+
+/* What the cluster records of a token or an invitation, in hex. */
+void token_hash(const char *text, char out[TOKEN_HASH_BYTES]);
 
 /* Letters, digits, '-' and '_'. */
 bool token_name_valid(const char *name);

@@ -15,7 +15,7 @@ static const char usage[] =
     "                     [--cluster NAME] [--timeout S] [-o table|json]\n"
     "\n"
     "Make this machine the first node of a new cluster, and print the command that\n"
-    "adds the others. Run it as root: it creates the user flotilla, the directory\n"
+    "adds two others. Run it as root: it creates the user flotilla, the directory\n"
     "/var/lib/flotilla, the certificates, /etc/flotilla/flotillad.conf and the\n"
     "service. It is safe to repeat, also after an interruption.\n"
     "\n" SETUP_USAGE
@@ -86,7 +86,7 @@ static int run(struct setup *s)
         rc = setup_wait_ready(s);
     }
     if (rc == CLI_OK) {
-        rc = invite(s->dir, INVITATION_MINUTES, &i, text);
+        rc = invite(s->dir, INVITATION_MINUTES, INIT_MACHINES, &i, text);
     }
     if (rc == CLI_OK) {
         setup_report(s, text);

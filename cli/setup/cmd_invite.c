@@ -9,22 +9,26 @@
 #include "cli/copied.h"
 #include "cli/login.h"
 #include "cli/own_node.h"
+#include "cli/record.h"
 #include "cli/revoke.h"
 #include "cli/setup/setup.h"
 #include "cli/trusted.h"
 #include "core/error.h"
+#include "trust/pem.h"
 
+#define DAY_S 86400
 #define MINUTES_MAX (30 * 24 * 60)
 
 static const char usage[] =
-    "usage: flotilla invite [--minutes N] [--dir D] [-o table|json]\n"
+    "usage: flotilla invite [--machines N] [--minutes N] [--dir D] [-o table|json]\n"
     "       flotilla invite --revoke INVITATION [--dir D | --nodes HOST:PORT,…]\n"
     "                       [--timeout S] [-o table|json]\n"
     "\n"
     "Print an invitation for 'flotilla join'. Run it on any node, as root or as the\n"
-    "owner of the node's directory. Keep the invitation secret: until it expires,\n"
-    "anybody who has it can join, and gets all data and the cluster's keys.\n"
+    "owner of the node's directory. Keep the invitation secret: a machine that\n"
+    "joins with it gets all data and the cluster's keys, also as a standby.\n"
     "\n"
+    "  --machines N    how many machines it admits (default 1)\n"
     "  --minutes N     how long it is valid (default 60; at most 43200, or 30 days)\n"
     "  --revoke I      make all nodes refuse it. I is the invitation, its name, a\n"
     "                  file that contains it, or - for stdin\n"
@@ -68,7 +72,23 @@ static int list_members(const char *dir, char list[INVITATION_ADDRESSES_MAX + 1]
     return rc;
 }
 
-int invite(const char *dir, unsigned minutes, struct invitation *i, char text[INVITATION_BYTES])
+static int record(const char *dir, const char *authority, unsigned machines, const struct invitation *i, const char *text)
+{
+    char *file = format("%s/" AUTHORITY_FILE, dir);
+    struct secrets s;
+    enum recorded result;
+
+    (void)pem_secrets(authority, &s); /* the invitation was made with them */
+    result = record_in_cluster(&(struct args){.dir = dir},
+                               &(struct to_record){i->name, text, file, s.bytes[0], (uint32_t)(i->end / DAY_S), machines});
+    if (result == RECORDED_NEVER) {
+        complain("warning: until all members are upgraded, this invitation admits any number of machines");
+    }
+    free(file);
+    return result == RECORDED_REFUSED ? CLI_REFUSED : CLI_OK;
+}
+
+int invite(const char *dir, unsigned minutes, unsigned machines, struct invitation *i, char text[INVITATION_BYTES])
 {
     char *authority = NULL;
     int rc = read_authority(dir, &authority);
@@ -86,11 +106,14 @@ int invite(const char *dir, unsigned minutes, struct invitation *i, char text[IN
                  "unusual characters: %s", dir, i->addresses);
         rc = CLI_USAGE;
     }
+    if (rc == CLI_OK) {
+        rc = record(dir, authority, machines, i, text);
+    }
     issue_forget(authority);
     return rc;
 }
 
-static int print_new(const struct args *a)
+static int print_new(const struct args *a, unsigned machines)
 {
     char text[INVITATION_BYTES], end[32];
     unsigned minutes = INVITATION_MINUTES;
@@ -106,7 +129,7 @@ static int print_new(const struct args *a)
         complain("invite: --minutes takes a number from 1 to %d", MINUTES_MAX);
         return CLI_USAGE;
     }
-    rc = invite(a->dir != NULL ? a->dir : INSTALLED_DIR, minutes, &i, text);
+    rc = invite(a->dir != NULL ? a->dir : INSTALLED_DIR, minutes, machines, &i, text);
     if (rc != CLI_OK) {
         return rc;
     }
@@ -114,7 +137,8 @@ static int print_new(const struct args *a)
     if (a->json) {
         print_json(must(json_pack("{s:s, s:s, s:s}", "invitation", text, "name", i.name, "expires", end)));
     } else {
-        say(stderr, "Invitation %s is valid until %s. On each new machine, give it to 'flotilla join':\n", i.name, end);
+        say(stderr, "Invitation %s admits %u machine%s until %s. Give it to 'flotilla join' there:\n", i.name, machines,
+            machines == 1 ? "" : "s", end);
         puts(text);
     }
     return CLI_OK;
@@ -166,11 +190,13 @@ static int revoke_invitation(const struct args *a)
 int cmd_invite(int argc, char **argv)
 {
     struct args a;
-    int rc = args_parse(&a, argc, argv, ARG_MINUTES | ARG_REVOKE | ARG_DIR | ARG_NODES | ARG_TIMEOUT | ARG_OUTPUT,
-                        "invite", usage);
+    unsigned machines = 1;
+    const struct arg_option own[] = {{"machines", ARG_MINUTES, .number = &machines, .min = 1, .max = MEMBERS_MAX}, {}};
+    int rc = args_parse_with(&a, own, argc, argv, ARG_MINUTES | ARG_REVOKE | ARG_DIR | ARG_NODES | ARG_TIMEOUT | ARG_OUTPUT,
+                             "invite", usage);
 
     if (rc != -1) {
         return rc;
     }
-    return a.revoke != NULL ? revoke_invitation(&a) : print_new(&a);
+    return a.revoke != NULL ? revoke_invitation(&a) : print_new(&a, machines);
 }

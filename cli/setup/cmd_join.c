@@ -33,7 +33,7 @@ static const char usage[] =
     "  INVITATION      flo1_… from 'flotilla init' or 'flotilla invite', a file that\n"
     "                  contains it, or - for stdin\n"
     "  --replace N     take the place of node N, whose machine or directory is lost\n"
-    "  --standby       replicate without a vote\n" SETUP_USAGE
+    "  --standby       replicate without a vote. It still gets all the cluster's keys\n" SETUP_USAGE
     "  --timeout S     seconds to wait until the node is ready (default 3600)\n";
 
 struct join
@@ -264,7 +264,7 @@ static int run(struct join *j)
         setup_report(&j->setup, NULL);
     }
     if (rc == CLI_OK && j->setup.args->replace != 0) {
-        warn_of_kept_keys(j->setup.args->replace);
+        warn_of_kept_keys(j->setup.args->replace, j->leader);
     }
     return rc;
 }

@@ -13,6 +13,7 @@
 
 #include "cli/import.h"
 #include "cli/leader.h"
+#include "cli/login.h"
 #include "cli/own_node.h"
 #include "cli/process.h"
 #include "cli/setup/setup.h"
@@ -78,6 +79,19 @@ static int await_leader(const struct args *nodes, json_t **status)
     return *status != NULL ? CLI_OK : ask_leader(nodes, status); /* prints the reason */
 }
 
+static bool is_shut_out(const struct targets *t)
+{
+    struct fetch f[MEMBERS_MAX];
+    bool yes = false;
+
+    targets_ask(t, "/status", f);
+    for (unsigned i = 0; i < t->n; i++) {
+        yes = yes || login_is_shut_out(f[i].json);
+    }
+    targets_forget(t, f);
+    return yes;
+}
+
 /* The identity is compared, because another machine may have replaced this one under the same number. */
 static int leave_members(const struct setup *s, const struct targets *t, bool force, bool *is_last)
 {
@@ -89,10 +103,10 @@ static int leave_members(const struct setup *s, const struct targets *t, bool fo
     for (unsigned i = 0; i < t->n; i++) {
         snprintf(list + strlen(list), sizeof list - strlen(list), "%s,", t->http[i]);
     }
-    rc = await_leader(&nodes, &status);
+    rc = is_shut_out(t) ? CLI_OK : await_leader(&nodes, &status);
     if (rc != CLI_OK) {
         complain("leaving needs a majority of the members, which may include this node");
-    } else if (!import_is_member(status, s->dir)) {
+    } else if (status == NULL || !import_is_member(status, s->dir)) {
         complain("this node is no longer a member");
     } else if (json_array_size(json_at(status, "members")) == 1) {
         *is_last = true; /* the peers file was behind */

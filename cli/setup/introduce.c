@@ -6,14 +6,16 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "cli/fetch.h"
+#include "cli/files.h"
 #include "cli/login.h"
 #include "cli/setup/setup.h"
 #include "core/textfile.h"
 
 #define ELECTION_MS 10000
-#define RETRY_MS 500
+#define RETRY_MS 100
 #define CLOCK_SKEW_S 1800 /* a new certificate is valid from an hour ago */
 
 /* Mail may have wrapped and quoted the invitation. Only the whole of it parses, so pieces are joined until it does. */
@@ -88,7 +90,7 @@ static int take_authority(struct setup *s, const struct fetch *f)
 }
 
 /* greeting: a member's answer to step 1. It is replaced by the answer to step 3, or gets an error. */
-static void show_invitation(const struct setup *s, const struct invitation *i, const char *text,
+static void show_invitation(struct setup *s, const struct invitation *i, const char *text,
                             struct fetch *greeting)
 {
     char *pinned = invitation_pinned(i, json_text(greeting->json, "certificates", ""));
@@ -98,13 +100,18 @@ static void show_invitation(const struct setup *s, const struct invitation *i, c
         greeting->code = 0;
         snprintf(greeting->error, sizeof greeting->error, "this server is not of the cluster that made the "
                  "invitation, and was not shown it; make a new one with 'flotilla invite' on a member");
-    } else if (pinned != NULL && s->authority == NULL) {
-        login_use(pinned, text);
+    } else if (pinned != NULL) {
+        login_use(pinned, text, s->dir);
         fetch_init(&f, greeting->base, "/_raft/invitation");
         f.post = f.verbatim = true;
         fetch_all(&f, 1);
-        fetch_close(greeting);
-        *greeting = f;
+        s->may_be_counted |= f.code == 200 || (f.code == 0 && !f.unsent) || strcmp(json_text(f.json, "error.code", ""), "not_recorded") == 0;
+        if (s->authority != NULL && f.code != 503) { /* an earlier attempt got that, perhaps with an invitation that has ended */
+            fetch_close(&f);
+        } else {
+            fetch_close(greeting);
+            *greeting = f;
+        }
     }
     free(pinned);
 }
@@ -143,7 +150,7 @@ static int say_why_not(const struct fetch *f, unsigned n)
     return is_refused ? CLI_REFUSED : CLI_UNREACHABLE;
 }
 
-/* -1: the members have no leader; try again. A 403 is final, since the others may not have heard of a
+/* -1: the members have no leader, or are still counting this machine; try again. A 403 is final, since the others may not have heard of a
  * revocation yet. */
 static int ask_members(struct setup *s, const struct invitation *i, const char *text, bool may_wait, char **member)
 {
@@ -174,13 +181,22 @@ static int ask_members(struct setup *s, const struct invitation *i, const char *
 int introduce(struct setup *s, const struct invitation *i, const char *text, char **member)
 {
     uint64_t until = now_ms() + ELECTION_MS;
-    int rc;
+    char *path = format("%s/" NODE_KEY_FILE, s->dir), key[NODE_KEY_BYTES];
+    bool is_new = access(path, F_OK) != 0;
+    int rc = -1;
 
-    while ((rc = ask_members(s, i, text, now_ms() < until && now_ms() < s->deadline, member)) == -1) {
+    node_key_make(key);
+    if (is_new && file_replace(path, key, 0600, &s->dir_stat) != CLI_OK) {
+        rc = CLI_USAGE;
+    }
+    while (rc == -1 && (rc = ask_members(s, i, text, now_ms() < until && now_ms() < s->deadline, member)) == -1) {
         sleep_ms(RETRY_MS);
     }
     if (rc == CLI_OK) {
-        login_use(s->authority, NULL);
+        login_use(s->authority, NULL, s->dir);
+    } else if (is_new && !s->may_be_counted) {
+        (void)unlink(path); /* a refusal leaves no directory behind */
     }
+    free(path);
     return rc;
 }

@@ -125,7 +125,8 @@ void setup_report(const struct setup *s, const char *invitation)
     say_margin(status);
     say_next(s);
     if (invitation != NULL) {
-        printf("\nOn each other machine, within an hour:\n\n  flotilla join %s%s\n",
-               s->is_service ? "" : "--dir DIRECTORY ", invitation);
+        /* A shell's echo, unlike an argument, does not show in ps. */
+        printf("\nOn two other machines, within an hour ('flotilla invite' admits more):\n\n  echo %s | flotilla join -%s\n",
+               invitation, s->is_service ? "" : " --dir DIRECTORY");
     }
 }

@@ -3,6 +3,7 @@
  * Both look at what is there and do what is missing, so they can be interrupted and repeated. They
  * write in this order, and each file whole or not at all:
  *
+ *   the node key    for `join`, so that a second attempt does not count as another machine
  *   settings        so the other command can tell which one has begun here
  *   authority.pem   the cluster's; every node has a copy
  *   tls-only        so the node is never open to strangers
@@ -21,9 +22,11 @@
 #include "core/address.h"
 #include "core/nodefile.h"
 #include "trust/invitation.h"
+#include "trust/signature.h"
 
 #define SETUP_POLL_MS 100
 #define INVITATION_MINUTES 60
+#define INIT_MACHINES 2 /* with them, a cluster has three */
 
 /* The options that init and join share. */
 #define SETUP_ARGS (ARG_ADDRESS | ARG_LISTEN | ARG_DIR | ARG_TIMEOUT | ARG_OUTPUT)
@@ -59,6 +62,7 @@ struct setup
     struct stat dir_stat;
     int lock;
     bool has_made_dir;
+    bool may_be_counted; /* for an invitation, by the node key in the directory */
     struct identity_file identity; /* all zeros: the daemon has not started here yet */
     char *authority;               /* NULL: not known yet */
 
@@ -165,6 +169,6 @@ int introduce(struct setup *s, const struct invitation *i, const char *text, cha
 /* ---- cmd_invite.c ---- */
 
 /* For the cluster of the node in that directory. */
-int invite(const char *dir, unsigned minutes, struct invitation *i, char text[INVITATION_BYTES]);
+int invite(const char *dir, unsigned minutes, unsigned machines, struct invitation *i, char text[INVITATION_BYTES]);
 
 #endif

@@ -82,21 +82,45 @@ static int check_owner(const struct credentials *c, const struct bundle *b, char
     return FLO_IDENTITY;
 }
 
-static int write_guest_keys(const struct credentials *c, const struct pass *p,
-                            const atomic_bool *stopping)
+/* The group's token and the guests' keys. With the same secret only the databases' modes may have changed. Going
+ * through all of them takes too long for a start, so without `stopping` that is left to the next look. */
+static int write_keys(const struct credentials *c, const struct pass *p, const struct pepper *pepper, const atomic_bool *stopping)
 {
-    return guest_keys_update(c->dir, p->bundle.secrets.bytes[0], c->node, c->identity, stopping);
+    struct bundle seasoned = p->bundle;
+    int rc = FLO_OK;
+
+    seasoned.secrets = pepper_season(pepper, &p->bundle.secrets);
+    group_token_update(c->dir, &seasoned);
+    if (stopping != nullptr || !guest_keys_have_secret(c->dir, seasoned.secrets.bytes[0], c->node, c->identity)) {
+        rc = guest_keys_update(c->dir, seasoned.secrets.bytes[0], c->node, c->identity, stopping);
+    }
+    sodium_memzero(&seasoned, sizeof seasoned);
+    return rc;
 }
 
-/* With the same secret only the databases' modes may have changed. Going through all of them takes
- * too long for a start, so the next look does it. */
-static bool needs_new_keys(const struct credentials *c, const struct pass *p)
+/* A node without a key works until a member is removed, so a full disk does not keep it from starting. */
+static void sign_certificate(const struct credentials *c, struct pass *p)
 {
-    return !guest_keys_have_secret(c->dir, p->bundle.secrets.bytes[0], c->node, c->identity);
+    char key[NODE_KEY_BYTES + 1];
+    uint8_t fingerprint[32] = {};
+    int rc = dirfile_read(c->dir, NODE_KEY_FILE, key, sizeof key);
+
+    if (rc == FLO_NOTFOUND) {
+        node_key_make(key);
+        rc = dirfile_write_mode(c->dir, NODE_KEY_FILE, key, 0600);
+    }
+    (void)certificate_fingerprint(p->bundle.certificate, fingerprint); /* the bundle is valid */
+    certificate_text(fingerprint, p->signed_text);
+    if (rc != FLO_OK || !signature_make(key, p->signed_text, p->signature)) {
+        log_error("node_key_unusable", "file=" NODE_KEY_FILE " reason=%s hint=\"after a member's removal the others may refuse "
+                  "this node: give the file to the daemon's user, or delete it if it is damaged, and restart\"",
+                  log_quote(rc == FLO_IO ? strerror(errno) : "it is damaged"));
+    }
+    sodium_memzero(key, sizeof key);
 }
 
 /* FLO_NOTFOUND: there is no file. */
-static int pass_read(const struct credentials *c, struct pass **out, char *why)
+static int pass_read(const struct credentials *c, const struct pepper *pepper, struct pass **out, char *why)
 {
     struct pass *p = calloc(1, sizeof *p);
     char path[DIRFILE_PATH_BYTES];
@@ -117,8 +141,7 @@ static int pass_read(const struct credentials *c, struct pass **out, char *why)
     }
     /* A group that the daemon is not in, or a user's file in the key's place, costs that database
      * its key, and no more: see looked(). */
-    if (rc == FLO_OK && needs_new_keys(c, p) && write_guest_keys(c, p, NULL) != FLO_OK &&
-        errno != EPERM && errno != EEXIST) {
+    if (rc == FLO_OK && write_keys(c, p, pepper, NULL) != FLO_OK && errno != EPERM && errno != EEXIST) {
         snprintf(why, BUNDLE_WHY_BYTES, "%.250s/%s: %s", c->dir, GUEST_KEY_FILE, strerror(errno));
         rc = FLO_IO;
     }
@@ -129,7 +152,7 @@ static int pass_read(const struct credentials *c, struct pass **out, char *why)
     for (unsigned i = 0; i < p->bundle.secrets.n; i++) {
         p->fingerprints[i] = secret_fingerprint(p->bundle.secrets.bytes[i]);
     }
-    group_token_update(c->dir, &p->bundle);
+    sign_certificate(c, p);
     *out = p;
     return FLO_OK;
 }
@@ -154,6 +177,7 @@ struct look
     int keys_error;      /* errno of writing the guests' keys */
     struct pass *in_use; /* a reference; may be NULL */
     bool writes_keys, checks_renewal;
+    struct pepper pepper;
     struct renewal renewal;
     struct rotation_order rotation;
     char rotation_error[BUNDLE_WHY_BYTES];
@@ -187,7 +211,7 @@ static void look(uv_work_t *work)
     stat_file(l->owner->dir, &l->now);
     l->changed = !same_file(&l->before, &l->now);
     if (l->changed) {
-        l->rc = pass_read(l->owner, &l->pass, l->why);
+        l->rc = pass_read(l->owner, &l->pepper, &l->pass, l->why);
     }
     l->checks_renewal = l->changed ? l->pass != NULL : l->checks_renewal;
     if (l->checks_renewal) {
@@ -198,8 +222,7 @@ static void look(uv_work_t *work)
     if (l->pass == NULL && l->writes_keys) {
         uint64_t began = uv_hrtime();
 
-        group_token_update(l->owner->dir, &l->in_use->bundle);
-        l->keys_error = write_guest_keys(l->owner, l->in_use, &l->owner->closing) != FLO_OK ? errno : 0;
+        l->keys_error = write_keys(l->owner, l->in_use, &l->pepper, &l->owner->closing) != FLO_OK ? errno : 0;
         l->keys_after = uv_hrtime() + KEYS_PAUSE * (uv_hrtime() - began);
     }
 }
@@ -303,6 +326,7 @@ static void on_timer(uv_timer_t *timer)
     }
     l->owner = c;
     l->before = c->seen;
+    l->pepper = c->pepper;
     if (c->pass != NULL) {
         l->in_use = pass_take(c->pass);
         l->rotation = c->rotation;
@@ -348,18 +372,14 @@ uint64_t credentials_rotating_to(const struct credentials *c)
     return c->renewal.rotating_to == 0 && o->step == 1 ? o->to : c->renewal.rotating_to;
 }
 
-void credentials_note_token(struct credentials *c, const struct token *t)
+void credentials_take_pepper(struct credentials *c, struct pepper pepper)
 {
-    struct noted_token seen = {.authority = c->pass->fingerprints[t->secret]};
-
-    for (unsigned i = 0; i < c->n_tokens && i < TOKENS_NOTED; i++) {
-        if (strcmp(c->tokens[i].name, t->name) == 0) {
-            c->tokens[i].authority = seen.authority;
-            return;
-        }
+    c->pepper = pepper;
+    c->keys_are_due = true;
+    c->keys_after = 0;
+    if (c->timer.data != nullptr) {
+        on_timer(&c->timer);
     }
-    memcpy(seen.name, t->name, sizeof seen.name);
-    c->tokens[c->n_tokens++ % TOKENS_NOTED] = seen;
 }
 
 static int write_tls_only(const struct credentials *c)
@@ -418,7 +438,7 @@ int credentials_require_soon(struct credentials *c, uv_loop_t *loop)
 static int read_and_renew(struct credentials *c, char *why)
 {
     struct renewal r = {0};
-    int rc = pass_read(c, &c->pass, why);
+    int rc = pass_read(c, &c->pepper, &c->pass, why);
 
     if (rc != FLO_OK) {
         return rc;
@@ -430,7 +450,7 @@ static int read_and_renew(struct credentials *c, char *why)
     }
     pass_drop(c->pass);
     c->pass = NULL;
-    return pass_read(c, &c->pass, why);
+    return pass_read(c, &c->pepper, &c->pass, why);
 }
 
 int credentials_open(struct credentials *c, bool fresh, char *why)

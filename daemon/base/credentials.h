@@ -16,12 +16,22 @@
 #include <uv.h>
 
 #include <gnutls/gnutls.h>
+#include <sodium.h>
 
 #include "daemon/base/renewal.h"
 #include "daemon/status/status.h"
 #include "trust/bundle.h"
 #include "trust/denylist.h"
+#include "trust/pepper.h"
+#include "trust/signature.h"
 #include "trust/token.h"
+
+#define CERTIFICATE_TEXT_BYTES 65
+
+static inline void certificate_text(const uint8_t fingerprint[32], char out[CERTIFICATE_TEXT_BYTES])
+{
+    sodium_bin2hex(out, CERTIFICATE_TEXT_BYTES, fingerprint, 32);
+}
 
 /* One reading of the file. Connections that began with it keep it. */
 struct pass
@@ -29,6 +39,8 @@ struct pass
     unsigned refs;
     struct bundle bundle;
     uint64_t fingerprints[SECRETS_MAX]; /* of its authorities; 0: there is no second */
+    char signed_text[CERTIFICATE_TEXT_BYTES]; /* what stands for the certificate: certificate_text */
+    char signature[SIGNATURE_BYTES];          /* of that, with the node's key; "": it has none */
     gnutls_certificate_credentials_t tls; /* between nodes: both sides show a certificate */
 };
 
@@ -39,14 +51,6 @@ struct revoked
     uint64_t sent, stored;      /* digests of the list, as the members and the disk last got it */
     uint64_t send_at, retry_at; /* uv_now() */
     bool is_saving;
-};
-
-#define TOKENS_NOTED 64
-
-struct noted_token
-{
-    char name[TOKEN_NAME_MAX + 1];
-    uint64_t authority; /* the authority's fingerprint; 0 if this slot is free */
 };
 
 struct credentials
@@ -62,8 +66,8 @@ struct credentials
     struct renewal renewal;
     struct rotation_order rotation; /* carried out by the next check of the files */
     char rotation_error[BUNDLE_WHY_BYTES]; /* why the last step failed */
-    struct noted_token tokens[TOKENS_NOTED];
-    unsigned n_tokens; /* how many tokens were ever noted */
+    struct pepper pepper; /* the registry's: daemon/members/removal.h */
+    uint64_t sweep_at;    /* uv_now(); daemon/members/tokens.c */
     uint64_t renewal_at; /* uv_now() of the next check */
     /* Called when a node that runs gets its first certificate, and when it is to speak to nobody
      * without any more: connections that are open have to end. May be NULL. */
@@ -81,7 +85,7 @@ struct credentials
     atomic_bool closing;
 };
 
-/* Read the file, if there is one. dir, node, identity, cluster and names are set. fresh: the directory
+/* Read the file, if there is one. dir, node, identity, cluster, names and pepper are set. fresh: the directory
  * was just made. FLO_OK, or an error with why (BUNDLE_WHY_BYTES): the node must not start, as it would
  * speak openly. */
 int credentials_open(struct credentials *c, bool fresh, char *why);
@@ -98,8 +102,8 @@ void credentials_rotate(struct credentials *c, struct rotation_order o);
 /* The fingerprint of the authority that an unfinished rotation leads to; 0: there is none. */
 uint64_t credentials_rotating_to(const struct credentials *c);
 
-/* Remember a valid token's name, so that a rotation can say whose access ends. */
-void credentials_note_token(struct credentials *c, const struct token *t);
+/* It counts at once; the guests' keys and the group's token follow on a thread. */
+void credentials_take_pepper(struct credentials *c, struct pepper pepper);
 
 void credentials_close(struct credentials *c);
 

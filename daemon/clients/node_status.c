@@ -28,6 +28,7 @@
 #include "daemon/members/health.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
+#include "daemon/members/removal.h"
 #include "daemon/members/standing.h"
 #include "daemon/members/troubles.h"
 #include "daemon/members/voters.h"
@@ -266,6 +267,7 @@ int node_status_get(struct node *n, struct node_status *s)
     blame_dns(n, s);
     notice_set(s, NOTICE_LOOPBACK, n->transport->is_cut_off ? n->transport->hidden : "");
     notice_set(s, NOTICE_CLOCK, n->credentials->too_early);
+    removal_status(n, s);
     upkeep_wal_status(n->upkeep, s);
     fill_lame_duck(n, &s->lame_duck);
     leases_status(n, &s->buffer);

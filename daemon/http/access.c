@@ -20,15 +20,17 @@
 #include "daemon/base/owner_of.h"
 #include "daemon/http/http.h"
 #include "daemon/http/status_json.h"
+#include "daemon/members/tokens.h"
 
 /* ---- Tokens ---------------------------------------------------------------------------------- */
 
-bool access_token(const char *authorization, char token[TOKEN_BYTES])
+bool access_token(const char *authorization, char token[TOKEN_BYTES], char user[SIGNATURE_BYTES])
 {
     char decoded[2 * TOKEN_BYTES];
     const char *password;
     size_t n = 0;
 
+    user[0] = '\0';
     if (authorization == NULL) {
         return false;
     }
@@ -45,6 +47,7 @@ bool access_token(const char *authorization, char token[TOKEN_BYTES])
                           sodium_base64_VARIANT_ORIGINAL) == 0) {
         decoded[n] = '\0';
         password = strchr(decoded, ':');
+        snprintf(user, SIGNATURE_BYTES, "%.*s", (int)strcspn(decoded, ":"), decoded);
         (void)token_trim(password != NULL ? password + 1 : "", token);
     }
     sodium_memzero(decoded, sizeof decoded);
@@ -192,16 +195,13 @@ struct rights
     enum access limit;
 };
 
-static bool is_denied(const struct credentials *c, const struct token *t)
+static enum access judge_token(struct http_request *req, const char *text, const char *signature)
 {
-    return denylist_has(&c->revoked.list, &c->pass->bundle.secrets, t->name);
-}
-
-static enum access judge_token(const struct credentials *c, const char *text, struct token *t)
-{
-    switch (token_check(&c->pass->bundle.secrets, text, time(NULL), t)) {
+    switch (tokens_judge(req->node, text, signature, &req->token, &req->history_from)) {
         case FLO_OK:
-            return is_denied(c, t) ? ACCESS_TOKEN_REVOKED : ACCESS_OK;
+            return ACCESS_OK;
+        case FLO_NOTFOUND:
+            return ACCESS_TOKEN_EXPOSED;
         case FLO_TIMEOUT:
             return ACCESS_TOKEN_OLD;
         case FLO_LOST:
@@ -214,15 +214,12 @@ static enum access judge_token(const struct credentials *c, const char *text, st
 void access_identify(struct http_request *req)
 {
     const struct credentials *c = req->node->credentials;
-    char text[TOKEN_BYTES];
+    char text[TOKEN_BYTES], signature[SIGNATURE_BYTES];
 
     req->shown = ACCESS_TOKEN_MISSING;
-    if (c != NULL && c->pass != NULL && access_token(header(req->c, "Authorization"), text)) {
-        req->shown = judge_token(c, text, &req->token);
+    if (c != NULL && c->pass != NULL && access_token(header(req->c, "Authorization"), text, signature)) {
+        req->shown = judge_token(req, text, signature);
         sodium_memzero(text, sizeof text);
-    }
-    if (req->shown == ACCESS_OK) {
-        credentials_note_token(req->node->credentials, &req->token);
     }
 }
 
@@ -316,7 +313,7 @@ enum access http_owner_access(struct http_request *req, const struct caller *cal
 
 bool access_was_revoked(const struct http_request *req)
 {
-    return req->shown == ACCESS_OK && is_denied(req->node->credentials, &req->token);
+    return req->shown == ACCESS_OK && tokens_are_revoked(req->node, req->token.name);
 }
 
 /* ---- Saying why not -------------------------------------------------------------------------------- */
@@ -345,6 +342,9 @@ static const struct refusal
     [ACCESS_TOKEN_REVOKED] = {MHD_HTTP_UNAUTHORIZED, "token_revoked",
                               "that token was revoked, like all tokens of that name: make "
                               "one with another name"},
+    [ACCESS_TOKEN_EXPOSED] = {MHD_HTTP_UNAUTHORIZED, "token_not_recorded",
+                              "a member was removed, so the cluster accepts only the tokens that it has recorded, and "
+                              "commands on its members: run this on a member, or make a token there"},
     [ACCESS_ROLE] = {MHD_HTTP_FORBIDDEN, "role_too_low",
                      "that token's role does not allow this request; "
                      "doc/security.md lists the roles"},

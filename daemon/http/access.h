@@ -12,15 +12,17 @@
 #define FLOTILLA_ACCESS_H
 
 #include "daemon/http/http_routes.h"
+#include "trust/signature.h"
 
-/* What a client shows, from its Authorization header: Bearer, or Basic with any user name.
+/* What a client shows, from its Authorization header: Bearer, or Basic with any user name. The command puts
+ * its signature there (trust/signature.h).
  * false: nothing of the kind, or the empty Bearer that some clients send when they have no token. */
-bool access_token(const char *authorization, char token[TOKEN_BYTES]);
+bool access_token(const char *authorization, char token[TOKEN_BYTES], char user[SIGNATURE_BYTES]);
 
 /* The host in "host:port", without brackets and a port; "" if it does not fit. */
 void access_host(const char *address, char *out, size_t size);
 
-/* The first step: sets req->shown and req->token. */
+/* The first step: sets req->shown, req->token and req->history_from. */
 void access_identify(struct http_request *req);
 
 /* Sets req->role, and says why it is less than needed, if it is. caller: NULL, a stranger.

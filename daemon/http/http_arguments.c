@@ -43,6 +43,7 @@ static const struct rule
     {"/_raft/programs/forget", NULL, {"name="}},
     {"/_raft/config", "POST", {"name=", "value=", "unset", "check"}},
     {"/_raft/rotation", "POST", {"step=", "to="}},
+    {"/_raft/token", NULL, {"name=", "hash=", "secret=", "last_day=", "machines="}},
     {"/_raft/revoke", NULL, {"name"}},
     {"/_raft/require-encryption", NULL, {NULL}},
     {"/readyz?program", NULL, {"program="}}, /* without it, /readyz takes any argument */

@@ -1,7 +1,8 @@
 /* POST /_raft/revoke?name=NAME: revoke the tokens of that name (daemon/members/revocation.h).
  *
  * The answer comes at once, and says which members have stored the name: 200 if all have, else 202.
- * A client repeats the request to wait for the rest. */
+ * A client repeats the request to wait for the rest. `known` is false if no such token was ever recorded. The name is
+ * revoked even then, because a token that was made away from the cluster is recorded only at its first use. */
 #include <jansson.h>
 #include <string.h>
 
@@ -10,6 +11,7 @@
 #include "daemon/http/http_routes.h"
 #include "daemon/members/members.h"
 #include "daemon/members/revocation.h"
+#include "daemon/members/tokens.h"
 
 static const struct http_refusal refusals[] = {
     {FLO_INVALID, MHD_HTTP_BAD_REQUEST, "bad_name"},
@@ -53,7 +55,8 @@ static enum MHD_Result reply_states(struct http_request *req, const char *name)
         }
     }
     return http_reply_json(req->c, everywhere ? MHD_HTTP_OK : MHD_HTTP_ACCEPTED,
-                           json_pack("{s:s, s:b, s:o}", "name", name, "confirmed", everywhere, "nodes", nodes),
+                           json_pack("{s:s, s:b, s:b, s:o}", "name", name, "known", tokens_may_have(n, name), "confirmed",
+                                     everywhere, "nodes", nodes),
                            NULL);
 }
 

@@ -1,6 +1,6 @@
 /* A node's side of `flotilla cert rotate` (cli/cert_rotate.c).
  *
- *   GET /_raft/rotation                  the fingerprints of its authorities, and the names of tokens in use
+ *   GET /_raft/rotation                  the fingerprints of its authorities, and the names of recorded tokens
  *   POST /_raft/rotation?step=N&to=HEX   begin a step; the first has the new authority in X-Flotilla-Authority
  *
  * No answer has a key in it, because a machine that is to be shut out can still ask. */
@@ -14,7 +14,11 @@
 #include "daemon/http/http_routes.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/members.h"
+#include "daemon/members/registry.h"
+#include "daemon/members/tokens.h"
 #include "trust/issue.h"
+
+#define NAMES_MAX 1000
 
 static json_t *hex(uint64_t n)
 {
@@ -26,6 +30,7 @@ static enum MHD_Result show(const struct http_request *req)
     const struct node *n = req->node;
     const struct credentials *c = n->credentials;
     const uint64_t *has = c->pass->fingerprints;
+    const struct registry_entry *e;
     json_t *tokens = json_object();
     uint64_t members_index = 0;
     bool is_settled = n->view.ready && !n->membership->active;
@@ -35,9 +40,14 @@ static enum MHD_Result show(const struct http_request *req)
         members_index = k->index > members_index ? k->index : members_index;
         n_members += !k->rec.removed;
     }
-    for (const struct noted_token *t = c->tokens; t < c->tokens + TOKENS_NOTED; t++) {
-        if (t->authority != 0 && (t->authority == has[0] || t->authority == has[1])) {
-            json_object_set_new(tokens, t->name, hex(t->authority));
+    for (size_t at = 0; json_object_size(tokens) < NAMES_MAX && (e = registry_table_next(registry_current(n), TOKENS_PREFIX, &at)) != NULL;) {
+        struct token_record r = token_record_of(e);
+        bool is_new = r.fingerprint == credentials_rotating_to(c);
+
+        /* A name that has a token of the new authority is listed with that one. */
+        if (r.machines == 0 && (r.fingerprint == has[0] || r.fingerprint == has[1]) && !tokens_are_revoked(n, r.name) &&
+            (is_new || json_object_get(tokens, r.name) == NULL)) {
+            json_object_set_new(tokens, r.name, hex(r.fingerprint));
         }
     }
     return http_reply_json(req->c, MHD_HTTP_OK,

@@ -485,8 +485,9 @@ static const struct route routes[] = {
     {"/_raft/programs/forget", "POST", ROLE_ADMIN, post_forget, NULL},
     {"/_raft/require-encryption", "POST", ROLE_ADMIN, post_encrypt, NULL},
     {"/_raft/config", SHOW, ROLE_MONITOR, NULL, http_config},
-    {"/_raft/config", "POST", ROLE_ADMIN, NULL, http_config}, /* http_judge limits these two to the owner */
+    {"/_raft/config", "POST", ROLE_ADMIN, NULL, http_config}, /* http_judge limits these three to the owner */
     {"/_raft/rotation", "GET, POST", ROLE_ADMIN, NULL, http_rotation},
+    {"/_raft/token", "POST", ROLE_ADMIN, NULL, http_token},
     {"/_raft/revoke", "POST", ROLE_ADMIN, NULL, http_revoke},
     {"/_db/*/backup", SHOW, ROLE_READ, NULL, get_backup},
     {"/_db/*/pages", SHOW, ROLE_READ, NULL, get_pages},
@@ -607,7 +608,7 @@ enum access http_judge(struct http_request *req, const struct caller *caller, co
     if (r->role == ROLE_NONE && http_is_on(req->c, "verbose")) {
         return http_access(req, caller, ROLE_MONITOR, "");
     }
-    if (r->role == ROLE_ADMIN && (r->serve == http_config || r->serve == http_rotation)) {
+    if (r->role == ROLE_ADMIN && (r->serve == http_config || r->serve == http_rotation || r->serve == http_token)) {
         return http_owner_access(req, caller);
     }
     return http_access(req, caller, r->role, subject_of(req));

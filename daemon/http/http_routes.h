@@ -31,6 +31,7 @@ enum access {
     ACCESS_TOKEN_BAD,
     ACCESS_TOKEN_OLD,
     ACCESS_TOKEN_REVOKED,
+    ACCESS_TOKEN_EXPOSED,
     ACCESS_ROLE,
     ACCESS_LIMITED,
     ACCESS_OWNER,
@@ -180,6 +181,7 @@ enum MHD_Result http_program_forget(struct node *n, struct MHD_Connection *c, co
 enum MHD_Result http_authority(struct http_request *req, const char *path, const char *name, const char *method);
 enum MHD_Result http_invitation(struct http_request *req, const char *path, const char *name, const char *method);
 /* http_revoke.c */
+enum MHD_Result http_token(struct http_request *req, const char *path, const char *name, const char *method);
 enum MHD_Result http_revoke(struct http_request *req, const char *path, const char *database,
                             const char *method);
 /* http_resync.c */

@@ -621,7 +621,7 @@ void client_links_tick(struct client_links *g)
 void client_links_cut(struct client_links *g, uint32_t member)
 {
     for (struct guest_link *l = g->list; l != NULL; l = l->next) {
-        if (l->member == member) {
+        if (l->member == member || member == 0) {
             link_close(&l->link, FLO_IDENTITY);
         }
     }

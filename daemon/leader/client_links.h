@@ -89,7 +89,7 @@ uint32_t client_links_member(const struct client_links *g, uint32_t number);
 /* The same node, and a guest's process. */
 struct holder client_links_holder(const struct client_links *g, uint32_t number);
 
-/* That node, as it was, is no member any more: nor are its clients. */
+/* That node, as it was, is no member any more: nor are its clients. 0: all nodes' clients. */
 void client_links_cut(struct client_links *g, uint32_t member);
 
 /* Somebody is known to lead: those who wait for that are told. */

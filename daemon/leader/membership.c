@@ -156,6 +156,7 @@ static void recorded(struct raft_guard_apply *req, int rc)
 
     (void)rc; /* the next tick sees whether it is there */
     m->waiting = m->unasked = false;
+    m->shut_out.id = 0;
 }
 
 static void record(struct membership *m, const struct member_record *rec)
@@ -187,6 +188,7 @@ static void answered(void *data, int rc, uint64_t identity, const char *text)
 {
     struct membership *m = data;
 
+    snprintf(m->key, sizeof m->key, "%s", m->inquiry != NULL ? m->inquiry->req.key : "");
     m->inquiry = NULL;
     if (rc == FLO_OK) {
         m->identity = identity;
@@ -294,7 +296,12 @@ static void step_add(struct membership *m)
         leave(m);
     } else if (k == NULL || k->index == 0 || k->rec.identity != m->identity ||
                strcmp(k->rec.address, m->order.address) != 0) {
-        write_member(m, m->order.address, m->identity, false);
+        bool replaces = k != NULL && k->rec.identity != 0 && k->rec.identity != m->identity;
+
+        m->step = "recording its key";
+        if (replaces ? removal_shut_out(m->node, &m->shut_out, m->order.id, m->key) : removal_set_key(m->node, m->order.id, m->key)) {
+            write_member(m, m->order.address, m->identity, false);
+        }
     } else {
         step_role(m);
     }
@@ -328,6 +335,8 @@ static void step_remove(struct membership *m)
 
     if (voters_role(m->node, m->order.id) >= 0) {
         leave(m);
+    } else if (k != NULL && !removal_shut_out(m->node, &m->shut_out, m->order.id, "")) {
+        m->step = "shutting it out";
     } else if (k != NULL) {
         write_member(m, k->rec.address, k->rec.identity != 0 ? k->rec.identity : 1, true);
     } else {
@@ -436,7 +445,7 @@ static void tidy(struct membership *m)
         m->cleanup_since = 0;
     } else if (m->cleanup_since == 0) {
         m->cleanup_since = now(m);
-    } else if (now(m) - m->cleanup_since >= CLEANUP_MS) {
+    } else if (now(m) - m->cleanup_since >= CLEANUP_MS && removal_shut_out(m->node, &m->shut_out, k->rec.id, "")) {
         rec = k->rec;
         rec.removed = true;
         record(m, &rec); /* and the next one right after it */
@@ -446,6 +455,9 @@ static void tidy(struct membership *m)
 
 void membership_tick(struct membership *m)
 {
+    if (!leads(m->node)) {
+        m->shut_out.id = 0;
+    }
     if (m->active && !leads(m->node)) {
         finish(m, FLO_NOTLEADER,
                "leadership moved: repeat the command to finish the change");
@@ -510,6 +522,7 @@ int membership_order(struct membership *m, const struct member_order *order,
     m->order = wanted;
     m->wants_vote = !order->standby;
     m->identity = 0;
+    m->shut_out.id = 0;
     m->retry_at = 0;
     m->deadline = now(m) + MEMBERSHIP_TIMEOUT_MS;
     m->patient_until = now(m) + (order->is_early ? EARLY_PATIENCE_MS : PATIENCE_MS);

@@ -20,6 +20,7 @@
  *   PROMOTE  CATCHUP, PROMOTE
  *   DEMOTE   its vote is taken                               DEMOTE
  *   REMOVE   out of the configuration                        LEAVE
+ *            its keys count no more (members/removal.h)
  *            a MEMBER record that says so: nobody lets it in RECORD
  *
  * Loop thread only. */
@@ -30,7 +31,9 @@
 #include <stdint.h>
 
 #include "core/entry.h"
+#include "daemon/members/removal.h"
 #include "daemon/raft/raft_guard.h"
+#include "trust/signature.h"
 
 struct inquiry;
 struct node;
@@ -91,6 +94,8 @@ struct membership
     uint64_t patient_until;  /* uv_now(): by then somebody has to be there */
     uint64_t retry_at;
     uint64_t identity; /* that answered at the address; 0: not asked yet */
+    char key[NODE_KEY_BYTES]; /* and its node key */
+    struct shut_out shut_out; /* until the next MEMBER record */
 
     /* The last order's outcome, shown in /_raft/members. */
     bool finished;

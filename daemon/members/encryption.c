@@ -30,6 +30,11 @@ bool encryption_with(const struct node *n, uint32_t id)
            p->link->channel->seal != NULL;
 }
 
+static bool is_sealed(void *, uint32_t, const struct channel *ch)
+{
+    return ch->seal != nullptr;
+}
+
 /* Raft's connections come back at once, and have to be there when the links go. Those of guests
  * end by themselves (daemon/leader/client_links.h). A node that is in no cluster yet is to be open
  * to nobody, as one whose certificate was there at its first start. */
@@ -41,7 +46,7 @@ static void end_what_is_open(void *data)
         credentials_require_soon(n->credentials, n->loop) != FLO_OK) {
         log_error("tls_only_failed", "hint=\"out of memory: run 'flotilla cert require'\"");
     }
-    streams_renew(&n->backend->streams);
+    streams_renew(&n->backend->streams, is_sealed, nullptr);
     peers_renew(n->peers);
 }
 

@@ -13,6 +13,7 @@
 #include "daemon/base/log.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"
+#include "trust/pepper.h"
 
 #define REPEAT_MS 250
 #define SAVE_AGAIN_MS 1000
@@ -34,7 +35,7 @@ static bool is_due(const struct registry_table *t, const struct registry_line *c
 }
 
 /* A table that is full is so on all nodes. */
-void registry_set(struct node *n, const char *key, const char *value, uint64_t index)
+static void set(struct node *n, const char *key, const char *value, uint64_t index)
 {
     if (registry_table_set(&n->registry->log, key, value, index) == FLO_NOMEM) {
         log_error("fsm_stopped", "what=registry reason=%s", log_quote(flo_strerror(FLO_NOMEM)));
@@ -51,7 +52,7 @@ bool registry_apply(struct node *n, struct cursor body, uint64_t index)
         return false;
     }
     if (is_due(&n->registry->log, &change)) {
-        registry_set(n, change.key, change.value, index);
+        set(n, change.key, change.value, index);
     }
     return true;
 }
@@ -117,13 +118,22 @@ static void append(struct node *n, const char *line)
     buf_close(&record);
 }
 
-void registry_hear(struct node *n, const struct wire_msg *m)
+static uint64_t pepper_index(const struct node *n)
+{
+    const struct registry_entry *e = registry_find(n, PEPPER_KEY);
+
+    return e != nullptr ? e->index : 0;
+}
+
+/* A node that is being removed has no say. One that has missed a removal may speak for the removed machine. */
+void registry_hear(struct node *n, uint32_t from, const struct wire_msg *m)
 {
     struct cursor c = cursor_of(m->registry.change.data, m->registry.change.len);
     struct registry_line change;
     char line[REGISTRY_LINE_BYTES];
 
     if (n->view.ready && n->view.id == n->settings.id && voters_format(n) >= ENTRY_FORMAT_REGISTRY &&
+        voters_role(n, from) >= 0 && m->registry.pepper == pepper_index(n) &&
         n->registry->n_proposals < PROPOSALS_MAX && registry_line_parse(&c, &change) && is_due(&n->registry->log, &change)) {
         snprintf(line, sizeof line, "%" PRIu64 "\t%s\t%s\n", change.index, change.key, change.value);
         append(n, line);
@@ -133,7 +143,7 @@ void registry_hear(struct node *n, const struct wire_msg *m)
 static void send_unless_recent(struct node *n, const char *line)
 {
     struct registry *r = n->registry;
-    struct wire_msg m = {.type = MSG_REGISTRY, .registry.change = {(const uint8_t *)line, (uint32_t)strlen(line)}};
+    struct wire_msg m = {.type = MSG_REGISTRY, .registry = {pepper_index(n), {(const uint8_t *)line, (uint32_t)strlen(line)}}};
     uint64_t hash = XXH3_64bits(line, strlen(line)), now = uv_now(n->loop);
     auto last = &r->sent[hash % (sizeof r->sent / sizeof r->sent[0])];
 

@@ -48,14 +48,11 @@ static inline const struct registry_entry *registry_find(const struct node *n, c
  * FLO_VERSION: a member still runs 0.5.0. FLO_TOOBIG: the registry is full. FLO_INVALID: the key or the value is. */
 int registry_propose(struct node *n, const char *key, const char *value);
 
-void registry_hear(struct node *n, const struct wire_msg *m);
+void registry_hear(struct node *n, uint32_t from, const struct wire_msg *m);
 
 /* For Raft's state machine. False: the record's body, or the end of the manifest, is damaged. */
 bool registry_apply(struct node *n, struct cursor body, uint64_t index);
 bool registry_decode(struct node *n, struct cursor *c);
 int registry_encode(const struct node *n, struct buf *out);
-
-/* For a change that follows from another record, and so is the same on all nodes. Aborts without memory. */
-void registry_set(struct node *n, const char *key, const char *value, uint64_t index);
 
 #endif

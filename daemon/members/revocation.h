@@ -12,9 +12,6 @@
 
 #include <stdint.h>
 
-/* No release lets a database's name begin with "flotilla.pem", so this file cannot collide with one. */
-#define DENYLIST_FILE "flotilla.pem.revoked"
-
 struct node;
 struct wire_msg;
 

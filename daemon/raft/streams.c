@@ -353,11 +353,11 @@ void streams_tick(struct streams *s)
     }
 }
 
-void streams_renew(struct streams *s)
+void streams_renew(struct streams *s, streams_may_stay *may_stay, void *data)
 {
-    streams_close_incoming(s, true);
+    streams_close_incoming(s, may_stay, data);
     for (struct outgoing *o = s->out; o != NULL; o = o->next) {
-        if (o->channel != NULL && o->channel->seal == NULL) {
+        if (o->channel != NULL && !may_stay(data, o->id, o->channel)) {
             disconnect(o);
         }
     }
@@ -381,7 +381,7 @@ void streams_close(struct streams *s, void (*closed)(struct streams *s))
     s->closed = closed;
     s->refs++;
     streams_flush(s);
-    streams_close_incoming(s, false);
+    streams_close_incoming(s, nullptr, nullptr);
     for (struct outgoing *o = s->out; o != NULL; o = o->next) {
         keep_newest(o, 0);
         if (o->channel != NULL) {

@@ -45,8 +45,9 @@ void streams_flush(struct streams *s);
  * firewall that has forgotten it, and keeps the one that works first. */
 void streams_tick(struct streams *s);
 
-/* Make the connections anew that are not encrypted: raft sends again what is lost. */
-void streams_renew(struct streams *s);
+/* Make the connections anew that may not stay: raft sends again what is lost. */
+typedef bool streams_may_stay(void *data, uint32_t id, const struct channel *ch);
+void streams_renew(struct streams *s, streams_may_stay *may_stay, void *data);
 
 /* Closes the transport, too. closed: later, when all callbacks were called. */
 void streams_close(struct streams *s, void (*closed)(struct streams *s));

@@ -12,7 +12,7 @@ void streams_unref(struct streams *s);
 void streams_accept(void *data, uint32_t id, const char *sender,
                     struct channel *channel);
 
-/* All, or only those that are not encrypted. */
-void streams_close_incoming(struct streams *s, bool open_only);
+/* may_stay NULL: all. */
+void streams_close_incoming(struct streams *s, streams_may_stay *may_stay, void *data);
 
 #endif

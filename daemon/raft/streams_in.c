@@ -63,13 +63,13 @@ static void end(struct incoming *in)
     channel_close(in->channel, on_closed);
 }
 
-void streams_close_incoming(struct streams *s, bool open_only)
+void streams_close_incoming(struct streams *s, streams_may_stay *may_stay, void *data)
 {
     struct incoming *next;
 
     for (struct incoming *in = s->in; in != NULL; in = next) {
         next = in->next;
-        if (!open_only || in->channel->seal == NULL) {
+        if (may_stay == NULL || !may_stay(data, in->id, in->channel)) {
             end(in);
         }
     }

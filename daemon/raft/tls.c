@@ -16,7 +16,15 @@
 #define RECORD_BYTES 16384
 #define EARLY_MAX 4096 /* a hello, or an answer */
 #define ALERT_FIRST_BYTE 0x15
+#define EXTENSION 0xff46 /* from the range for private use */
 #define PRIORITY "NORMAL:-VERS-ALL:+VERS-TLS1.3:-CIPHER-ALL:+AES-128-GCM:+CHACHA20-POLY1305"
+
+/* The bytes of the extension. They are about the sender's certificate, so they are of no use without its key. */
+struct evidence
+{
+    char signature[SIGNATURE_BYTES]; /* padded with zeros */
+    uint8_t proofs[PEPPER_WORDS][PEPPER_PROOF_BYTES];
+};
 
 struct tls
 {
@@ -25,6 +33,9 @@ struct tls
     char cluster[64];
     uint32_t wanted; /* 0: any */
     uint32_t peer;
+    struct evidence own, theirs;
+    char signed_text[CERTIFICATE_TEXT_BYTES]; /* of their certificate */
+    char signer[NODE_KEY_BYTES];
     const char *why;
     char clock_hint[BUNDLE_WHY_BYTES]; /* "" unless a clock is to blame */
     gnutls_alert_description_t alert; /* that the other side sent */
@@ -71,6 +82,23 @@ bool tls_answered(const struct tls *t)
     return t->answered;
 }
 
+const char *tls_signer(const struct tls *t)
+{
+    return t->signer;
+}
+
+bool tls_knows_pepper(const struct tls *t, const char *word)
+{
+    uint8_t proof[PEPPER_PROOF_BYTES];
+    bool knows = false;
+
+    pepper_prove(word, t->signed_text, proof);
+    for (unsigned i = 0; i < PEPPER_WORDS; i++) {
+        knows |= sodium_memcmp(proof, t->theirs.proofs[i], sizeof proof) == 0;
+    }
+    return knows && t->shaken;
+}
+
 /* ---- Who is it? ----------------------------------------------------------------------------- */
 
 static int refuse(struct tls *t, gnutls_alert_description_t alert, const char *why)
@@ -111,6 +139,36 @@ static uint32_t node_named(const struct tls *t)
     }
     gnutls_x509_crt_deinit(cert);
     return node;
+}
+
+static int send_evidence(gnutls_session_t session, gnutls_buffer_t out)
+{
+    const struct tls *t = gnutls_session_get_ptr(session);
+    int rv = gnutls_buffer_append_data(out, &t->own, sizeof t->own);
+
+    return rv < 0 ? rv : (int)sizeof t->own;
+}
+
+static int take_evidence(gnutls_session_t session, const unsigned char *bytes, size_t n)
+{
+    struct tls *t = gnutls_session_get_ptr(session);
+
+    memcpy(&t->theirs, bytes, n < sizeof t->theirs ? n : sizeof t->theirs);
+    t->theirs.signature[SIGNATURE_BYTES - 1] = '\0';
+    return 0;
+}
+
+static void weigh_evidence(struct tls *t)
+{
+    uint8_t fingerprint[32];
+    size_t size = sizeof fingerprint;
+    unsigned n = 0;
+    const gnutls_datum_t *list = gnutls_certificate_get_peers(t->session, &n);
+
+    if (n > 0 && gnutls_fingerprint(GNUTLS_DIG_SHA256, &list[0], fingerprint, &size) == 0) {
+        certificate_text(fingerprint, t->signed_text);
+        (void)signature_check(t->theirs.signature, t->signed_text, "", t->signer);
+    }
 }
 
 /* Called by GnuTLS when the other side has shown its certificate; other than 0: not with that
@@ -296,6 +354,7 @@ static int shake(struct tls *t)
         return failed(t, rv);
     }
     t->shaken = true;
+    weigh_evidence(t);
     early = uv_buf_init((char *)t->early.data, (unsigned)t->early.len);
     rv = t->early.len > 0 ? send_all(t, &early, 1) : FLO_OK;
     buf_close(&t->early);
@@ -376,7 +435,9 @@ static bool begin(struct tls *t, bool outgoing)
 
     if (gnutls_init(&t->session, flags | (outgoing ? GNUTLS_CLIENT : GNUTLS_SERVER)) != 0 ||
         gnutls_priority_set_direct(t->session, PRIORITY, NULL) != 0 ||
-        gnutls_credentials_set(t->session, GNUTLS_CRD_CERTIFICATE, t->pass->tls) != 0) {
+        gnutls_credentials_set(t->session, GNUTLS_CRD_CERTIFICATE, t->pass->tls) != 0 ||
+        gnutls_session_ext_register(t->session, "flotilla", EXTENSION, GNUTLS_EXT_TLS, take_evidence, send_evidence, NULL, NULL,
+                                    NULL, GNUTLS_EXT_FLAG_TLS | GNUTLS_EXT_FLAG_CLIENT_HELLO | GNUTLS_EXT_FLAG_EE) != 0) {
         return false;
     }
     gnutls_session_set_ptr(t->session, t);
@@ -405,6 +466,10 @@ struct tls *tls_new(const struct credentials *c, bool outgoing, uint32_t peer)
     }
     t->pass = pass_take(c->pass);
     t->wanted = peer;
+    memcpy(t->own.signature, c->pass->signature, SIGNATURE_BYTES);
+    for (unsigned i = 0; i < c->pepper.n; i++) {
+        pepper_prove(c->pepper.words[i], c->pass->signed_text, t->own.proofs[i]);
+    }
     snprintf(t->cluster, sizeof t->cluster, "%s", c->cluster);
     buf_init(&t->early, EARLY_MAX);
     if (!begin(t, outgoing)) {

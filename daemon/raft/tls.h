@@ -24,6 +24,11 @@ struct tls *tls_new(const struct credentials *c, bool outgoing, uint32_t peer);
 /* The node that the other side's certificate is for, also if it was refused; 0: not known. */
 uint32_t tls_peer(const struct tls *t);
 
+/* What else the other side has shown, in an extension of TLS (daemon/members/removal.h): the node key that has signed
+ * its certificate, or ""; and whether it knows that word of the pepper. */
+const char *tls_signer(const struct tls *t);
+bool tls_knows_pepper(const struct tls *t, const char *word);
+
 /* Why it failed, on which side soever; NULL: it did not. A literal. */
 const char *tls_why(const struct tls *t);
 

@@ -26,6 +26,7 @@
 #include "core/handshake.h"
 #include "core/wire.h"
 #include "daemon/base/channel.h"
+#include "trust/signature.h"
 
 #define TRANSPORT_COPY_RETRY_MS 1000 /* after FLO_DUPLICATE: each attempt costs the original a handshake */
 #define TRANSPORT_ANYBODY 0 /* as the id of a probe: any member may answer it */
@@ -57,6 +58,8 @@ struct transport_hooks
     /* The same for another user, of whom nothing is remembered: FLO_BUSY while the node's
      * identity is not known. NULL: it never is. */
     int (*knows_identity)(void *data, uint32_t id, uint64_t identity);
+    /* Has the other side of this channel shown more than a removed machine could? NULL: it need not. */
+    bool (*trusts)(void *data, uint32_t id, const struct channel *ch);
     /* Who comes in says this of itself; nothing is proven yet. May be NULL. */
     void (*heard_of)(void *data, const struct hello *hello);
     /* Writes what this node presents to a member that has refused it. False, or NULL: it has nothing. */
@@ -147,6 +150,7 @@ struct transport_connect
     int kind;
     uint64_t run;
     uint64_t identity; /* out: of who answered */
+    char key[NODE_KEY_BYTES]; /* out: its node key, or "" */
     uint16_t version;  /* out: the version to speak */
     char why[256];     /* out: what the system says about an error; or "" */
     void (*cb)(struct transport_connect *req, struct channel *channel, int status);

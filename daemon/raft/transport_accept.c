@@ -71,9 +71,12 @@ static int judge_proof(const struct conn *conn, const char **reason)
 
 static int judge_key(struct conn *conn, struct verdict *v)
 {
-    v->secure = guest_seal_accept(&pass_of(conn->impl->t)->bundle.secrets, &conn->hello,
-                                  conn->bytes, conn->bytes + HELLO_BYTES, v->answer,
+    const struct credentials *c = conn->impl->t->credentials;
+    struct secrets seasoned = pepper_season(&c->pepper, &c->pass->bundle.secrets);
+
+    v->secure = guest_seal_accept(&seasoned, &conn->hello, conn->bytes, conn->bytes + HELLO_BYTES, v->answer,
                                   v->answer + ANSWER_BYTES);
+    sodium_memzero(&seasoned, sizeof seasoned);
     conn->has_key = v->secure != NULL;
     return conn->has_key ? FLO_OK : FLO_IDENTITY;
 }
@@ -122,6 +125,7 @@ static int judge(struct conn *conn, struct verdict *v)
     const struct transport *t = impl->t;
     const struct hello *h = &conn->hello;
     bool to_anybody = h->kind == HANDSHAKE_PROBE && h->to == TRANSPORT_ANYBODY;
+    bool is_trusted = conn_is_trusted(conn, h->sender);
     int rc;
 
     if (to_anybody && h->identity == t->identity) {
@@ -148,13 +152,17 @@ static int judge(struct conn *conn, struct verdict *v)
         v->reason = "this node accepts no guest links";
         return FLO_PROTOCOL;
     }
-    if (t->hooks.heard_of != NULL && !handshake_of_guest(h)) {
+    if (t->hooks.heard_of != NULL && !handshake_of_guest(h) && is_trusted) {
         t->hooks.heard_of(t->hooks.data, h);
     }
-    if (conn->n_read == HELLO_BYTES + PRESENTED_BYTES && t->hooks.presented != NULL) {
+    if (conn->n_read == HELLO_BYTES + PRESENTED_BYTES && t->hooks.presented != NULL && is_trusted) {
         rc = t->hooks.presented(t->hooks.data, h, conn->bytes + HELLO_BYTES);
     }
     rc = rc != FLO_OK ? rc : t->hooks.check_identity(t->hooks.data, h->sender, h->identity);
+    if (rc == FLO_OK && !is_trusted) {
+        v->reason = UNTRUSTED;
+        return FLO_IDENTITY;
+    }
     if (rc == FLO_OK && handshake_of_guest(h)) {
         rc = t->hooks.check_guest(t->hooks.data, h->sender);
     }

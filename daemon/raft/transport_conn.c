@@ -202,6 +202,13 @@ int conn_begin_tls(struct conn *conn, uint32_t peer)
     return channel_seal(conn->channel, &tls_seal, conn->tls, conn->bytes, n);
 }
 
+bool conn_is_trusted(const struct conn *conn, uint32_t id)
+{
+    const struct transport_hooks *hooks = &conn->impl->t->hooks;
+
+    return hooks->trusts == nullptr || hooks->trusts(hooks->data, id, conn->channel);
+}
+
 /* Offers only what is missing, so that no byte beyond the handshake is read. */
 static void on_alloc(struct channel *ch, uv_buf_t *buf)
 {

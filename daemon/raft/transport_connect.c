@@ -79,8 +79,13 @@ static int judge_answer(struct conn *conn)
     rc = handshake_judge_answer(&a);
     conn->req->identity = a.identity;
     conn->req->version = a.version;
+    snprintf(conn->req->key, sizeof conn->req->key, "%s", conn->tls != NULL ? tls_signer(conn->tls) : "");
     if (is_question(conn)) {
         return rc;
+    }
+    if (!conn_is_trusted(conn, conn->peer)) {
+        log_refused_outgoing(conn, FLO_IDENTITY, UNTRUSTED, "if that node has lost its directory, see 'flotilla member replace'");
+        return FLO_IDENTITY;
     }
     if (((rc == FLO_IDENTITY && know_answerer(conn, &a) != FLO_IDENTITY) /* a stranger cannot tell */ ||
          rc == FLO_DUPLICATE || rc == FLO_NOTFOUND || a.version < HANDSHAKE_OLDEST) && t->hooks.refused != NULL) {

@@ -149,6 +149,9 @@ int conn_begin_tls(struct conn *conn, uint32_t peer);
  * complete. */
 void conn_read(struct conn *conn, size_t n, void (*complete)(struct conn *conn));
 
+#define UNTRUSTED "it lacks the key that the cluster has recorded for that node, as a removed machine would"
+bool conn_is_trusted(const struct conn *conn, uint32_t id);
+
 /* The handshake is over; start cleaning up. */
 void conn_finish(struct conn *conn, int status);
 

@@ -87,6 +87,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_outcomes.py \
     tests/cluster/test_replication.py \
     tests/cluster/test_rotate.py \
+    tests/cluster/test_removal.py \
     tests/cluster/test_adopt.py \
     tests/cluster/test_lifecycle.py \
     tests/cluster/test_golden.py \

@@ -109,7 +109,8 @@ class JoinTest(unittest.TestCase):
 
     def cluster(self, size):
         machines = [self.machine() for _ in range(size)]
-        self.invitation = machines[0].json("init")["invitation"]
+        machines[0].cli("init")
+        self.invitation = machines[0].cli("invite", "--machines", 9).strip()
         machines[0].sql("CREATE TABLE t AS SELECT 42 AS v")
         for machine in machines[1:]:
             machine.cli("join", self.invitation)

@@ -260,15 +260,16 @@ class TestInvitations(JoinTest):
             self.assert_refused(self.invitation, words, code=3)
         self.assertEqual(heard, [("/_raft/authority", None)] * 2)
 
-    def test_only_an_invitation_over_tls_gets_the_authority(self):
+    def test_only_an_invitation_that_a_machine_has_signed_gets_the_authority(self):
         a, = self.cluster(1)
         admin = a.cli("token", "admin", "alice").strip()
-        for scheme, token, has_key in (("https", "", False), ("https", admin, False),
-                                       ("http", self.invitation, False), ("https", self.invitation, True)):
+        for scheme, token in ("https", ""), ("https", admin), ("http", self.invitation), ("https", self.invitation):
             answer = a.run("curl", "-sk", "-XPOST", "-H", f"Authorization: Bearer {token}",
                            f"{scheme}://{a.host}:7401/_raft/invitation")
-            self.assertEqual("PRIVATE KEY" in answer, has_key, answer)
-        self.assertNotIn(blocks(a.dir / "flotilla.pem", "PRIVATE KEY")[0], json.loads(answer)["authority"])
+            self.assertEqual(list(json.loads(answer)), ["error"])
+        b = self.machine()
+        b.cli("join", self.invitation)
+        self.assertNotIn(blocks(a.dir / "flotilla.pem", "PRIVATE KEY")[0], (b.dir / "authority.pem").read_text())
 
     def test_status_names_a_member_that_has_missed_a_rotation(self):
         a, forgotten = self.cluster(2)

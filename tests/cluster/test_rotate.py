@@ -38,7 +38,7 @@ class TestRotate(JoinTest):
         self.assertIn("cert rotate", a.begin("member", "remove", 4).communicate()[1])
         removed.kill()
         with self.writing(*rest):
-            self.assertIn("in use: prometheus\n", b.cli("cert", "rotate"))
+            self.assertIn("recorded: prometheus\n", b.cli("cert", "rotate"))
         self.assert_rotated(rest, secrets(removed))
         for old in token, removed.cli("token", "admin", "thief").strip():
             self.assertEqual(self.ask(c, old, a.dir / "authority.pem"), "401")
@@ -56,7 +56,7 @@ class TestRotate(JoinTest):
             self.assertIn(f"step {step} of 3", said)
             self.assertEqual("rotation is unfinished" in b.status(), step < 3)
             self.assertEqual("rotating" in a.run("curl", "-sXPOST", f"{a.host}:7401/_raft/join?address=none"), step < 3)
-            self.assertEqual("in use: app" in said, step == 2)
+            self.assertEqual("recorded: app" in said, step == 2)
             self.assertEqual(self.ask(b, token, trusted), "200")
             token, trusted = a.cli("token", "read", "app").strip(), shutil.copy(a.dir / "authority.pem", self.base)
             self.assertEqual(self.ask(b, token, trusted), "200")

@@ -229,7 +229,7 @@ class TestRevoked(TokenTest):
         self.ok(self.ask(self.token("read", name="lost2"), "/status"))
         self.cluster.kill_all()
         self.assertIn("may still be valid", self.revoke("unheard", code=UNREACHABLE))
-        self.assertIn("may still be valid", self.cli("token", "revoke", "unheard"))  # the released form
+        self.assertIn("may still be valid", self.cli("token", "revoke", "unheard", code=UNREACHABLE))
         self.cluster[3].start(wait=False)
         wait_for("the node to listen", lambda: self.cluster[3].http("/livez"), 30)
         self.assertTrue(self.refuses(tokens[0], 3))
@@ -274,6 +274,18 @@ class TestRevoked(TokenTest):
         self.assertNotEqual(node.process.wait(30 * SLOWNESS), 0)
         self.assertIn(DENYLIST, node.log())
         (node.dir / DENYLIST).unlink()
+
+    def test_a_name_that_nobody_has_is_no_success(self):
+        token = self.token("read", name="Acme")
+        self.assertIn("spelling", self.revoke("acme", code=REFUSED))
+        self.ok(self.ask(token, "/status"))
+
+    def test_a_revoked_name_gets_no_token(self):
+        self.token("read", name="dead")
+        self.revoke("dead", token=self.token("admin"))  # the authority's file does not hear of it
+        self.assertIn("revoked", self.cli("token", "read", "dead", code=REFUSED))
+        self.cluster.kill_all()
+        self.assertIn("revoked", self.cli("token", "read", "dead", "--dir", self.cluster[1].dir, code=REFUSED))
 
     def test_the_commands_own_name_and_nonsense_are_refused(self):
         for name in "flotilla", "", "a.b", "a" * 33:

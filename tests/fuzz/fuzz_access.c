@@ -18,10 +18,12 @@
 static void check_token(const char *header)
 {
     static const struct secrets s = {.n = 1, .bytes = {{7}}};
-    char token[TOKEN_BYTES], made[TOKEN_BYTES];
+    char token[TOKEN_BYTES], made[TOKEN_BYTES], user[SIGNATURE_BYTES], signer[NODE_KEY_BYTES];
     struct token t;
+    bool is_shown = access_token(header, token, user);
 
-    if (access_token(header, token) && token_check(&s, token, 0, &t) == FLO_OK) {
+    REQUIRE(!signature_check(user, "any", "", signer) && !signature_check(header, "any", "", signer));
+    if (is_shown && token_check(&s, token, 0, &t) == FLO_OK) {
         REQUIRE(token_make(&s, &t, made) == FLO_OK);
         REQUIRE(strcmp(token, made) == 0);
     }

@@ -415,7 +415,7 @@ void streams_tick(struct streams *s)
     (void)s;
 }
 
-void streams_renew(struct streams *s)
+void streams_renew(struct streams *s, streams_may_stay *, void *)
 {
     (void)s;
 }
