@@ -2,6 +2,7 @@
 """What is taken away is gone: removed machines, used invitations. Needs root.
 
 Everything is aimed at nodes that the test started, in its own network."""
+import ctypes
 import shutil
 import socket
 import ssl
@@ -14,6 +15,9 @@ from harness import wait_for
 from machines import JoinTest
 
 PROBE = 3  # core/handshake.h
+XXH3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
+XXH3.restype = ctypes.c_uint64
+CLUSTER = XXH3(b"flotilla", ctypes.c_size_t(8))
 
 
 class RemovalTest(JoinTest):
@@ -34,7 +38,7 @@ class TestRemovedMachine(RemovalTest):
         a, b, gone = self.cluster(3)
         copy = shutil.copy(gone.dir / "authority.pem", self.base)
         unused, used = a.cli("token", "read", "unused").strip(), self.made_away(copy, "read", "used")
-        invitation, group_token = gone.invite(), (a.dir / "flotilla.pem.monitor").read_text().split()[0]
+        invitation, group_token = gone.invite(), (a.dir / "flotilla.pem.group").read_text().split()[0]
         wait_for("its record", lambda: self.ask(b, used) == "200" and "token/used/" in (a.dir / "flotilla.pem.registry").read_text())
         with self.writing(a, b):
             gone.cli("member", "remove", 3)
@@ -45,7 +49,7 @@ class TestRemovedMachine(RemovalTest):
         a.cli("config", "set", "history", "3d")
         expected = {unused: "200", used: "200", b.cli("token", "read", "later").strip(): "200", group_token: "401",
                     self.made_away(copy, "read", "used"): "401", self.made_away(copy, "admin", "thief"): "401"}
-        wait_for("the group's new token", lambda: self.ask(b, (a.dir / "flotilla.pem.monitor").read_text().split()[0]) == "200")
+        wait_for("the group's new token", lambda: self.ask(b, (a.dir / "flotilla.pem.group").read_text().split()[0]) == "200")
         wait_for("the saved registry", lambda: "token/later/" in (b.dir / "flotilla.pem.registry").read_text())
         self.assertEqual({token: self.ask(a, token) for token in expected}, expected)
         self.assertIn("cert rotate", a.status())
