@@ -105,7 +105,8 @@ static void show_invitation(struct setup *s, const struct invitation *i, const c
         fetch_init(&f, greeting->base, "/_raft/invitation");
         f.post = f.verbatim = true;
         fetch_all(&f, 1);
-        s->may_be_counted |= f.code == 200 || (f.code == 0 && !f.unsent) || strcmp(json_text(f.json, "error.code", ""), "not_recorded") == 0;
+        s->may_be_counted = f.code != 403 && (s->may_be_counted || f.code == 200 || (f.code == 0 && !f.unsent) ||
+                                              strcmp(json_text(f.json, "error.code", ""), "not_recorded") == 0);
         if (s->authority != NULL && f.code != 503) { /* an earlier attempt got that, perhaps with an invitation that has ended */
             fetch_close(&f);
         } else {
