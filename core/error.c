@@ -31,6 +31,7 @@ static const char *const phrases[] = {
     [FLO_FILES] = "too many open files",
     [FLO_OPENLY] = "it takes encrypted connections only",
     [FLO_CANCELLED] = "cancelled by the other side",
+    [FLO_BEFORE_TOKEN] = "older than the token",
 };
 
 const char *flo_strerror(int rc)

@@ -36,7 +36,8 @@ enum flo_error {
     FLO_BUFFER_FULL = 23, /* too many wait for the write lock already */
     FLO_FILES = 24,       /* this process can open no more files */
     FLO_OPENLY = 25,      /* that node takes encrypted connections only */
-    FLO_CANCELLED = 26    /* the side that asked has given up; never sent */
+    FLO_CANCELLED = 26,   /* the side that asked has given up; never sent */
+    FLO_BEFORE_TOKEN = 27 /* that lies before the caller's token was made */
 };
 
 /* A short English phrase for an error code, never NULL. Thread-safe. */

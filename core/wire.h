@@ -375,7 +375,7 @@ enum wire_keep {
 
 /* A request of SQL over HTTP, for the node that has its stream (daemon/http/relay.h). relay: the
  * sender's number for it. route: 0 is /sql, 1 a pipeline, 2 a cursor. role: the caller's. Each
- * step but WIRE_RELAY_CANCEL is answered with RELAYED: with status 0 while more of the body is to
+ * step before WIRE_RELAY_CANCEL is answered with RELAYED: with status 0 while more of the body is to
  * come, then with a piece of the `bytes` that are the answer. These are str code, str field,
  * str commit, str message, and the body.
  *
@@ -391,7 +391,8 @@ enum wire_relay_step {
     WIRE_RELAY_PIECE, /* of the body */
     WIRE_RELAY_RUN,   /* its last piece */
     WIRE_RELAY_FETCH, /* the next piece of the answer */
-    WIRE_RELAY_CANCEL
+    WIRE_RELAY_CANCEL,
+    WIRE_RELAY_REACH /* before the first piece: a u64, the token's history_from. acb853cb does not know it */
 };
 
 /* Remove this folder if it is empty once raft's log is applied up to index (daemon/db/folders.h).
