@@ -99,7 +99,7 @@ int side_begin(struct side *side)
 
 /* ---- Pages and cells ---- */
 
-static int load_page(const struct side *side, uint32_t pgno, struct btree_page *p)
+int btree_load(const struct side *side, uint32_t pgno, struct btree_page *p)
 {
     const uint8_t *head = p->bytes + (pgno == 1 ? HEADER_BYTES : 0);
     int rc = side_read(side, pgno, p->bytes);
@@ -128,6 +128,11 @@ static const uint8_t *cell_start(const struct side *side, const struct btree_pag
     return p->bytes + (offset < side->usable ? offset : side->usable);
 }
 
+uint32_t btree_child(const struct side *side, const struct btree_page *p, uint32_t i)
+{
+    return load_u32_be(i < p->n_cells ? cell_start(side, p, i) : p->pointers - 4);
+}
+
 static uint32_t local_bytes(uint32_t usable, bool is_index, uint32_t n_payload)
 {
     uint32_t most = is_index ? (usable - 12) * 64 / 255 - 23 : usable - 35;
@@ -141,7 +146,7 @@ static uint32_t local_bytes(uint32_t usable, bool is_index, uint32_t n_payload)
     return n <= most ? n : least;
 }
 
-static int parse_cell(const struct side *side, const struct btree_page *p, uint32_t i, struct cell *c)
+int btree_cell(const struct side *side, const struct btree_page *p, uint32_t i, struct cell *c)
 {
     uint64_t n_payload, rowid = 0;
     const uint8_t *at = btree_varint(cell_start(side, p, i) + (p->is_leaf ? 0 : 4), &n_payload);
@@ -203,16 +208,14 @@ static inline int visit(struct walk *w, uint32_t pgno, uint32_t parent, int dept
 static int walk_page(struct walk *w, uint32_t pgno, int depth)
 {
     struct btree_page p;
-    int rc = load_page(w->side, pgno, &p);
+    int rc = btree_load(w->side, pgno, &p);
 
     if (rc == FLO_OK && p.is_leaf) {
         w->leaf_depth = depth;
         rc = add_span(w->spans, (struct span){.pgno = pgno});
     }
     for (uint32_t i = 0; rc == FLO_OK && !p.is_leaf && i <= p.n_cells; i++) {
-        const uint8_t *child = i < p.n_cells ? cell_start(w->side, &p, i) : p.pointers - 4;
-
-        rc = visit(w, load_u32_be(child), pgno, depth + 1);
+        rc = visit(w, btree_child(w->side, &p, i), pgno, depth + 1);
         if (rc == FLO_OK && p.is_index && i < p.n_cells) {
             rc = add_span(w->spans, (struct span){pgno, i, i + 1});
         }
@@ -251,7 +254,7 @@ int scan_next(struct scan *s)
             s->has_row = false;
             return FLO_OK;
         }
-        rc = load_page(s->side, s->spans->pgno, &s->page);
+        rc = btree_load(s->side, s->spans->pgno, &s->page);
         if (rc != FLO_OK) {
             return rc;
         }
@@ -261,7 +264,7 @@ int scan_next(struct scan *s)
         s->next_cell = s->spans->first;
         s->end_cell = s->page.is_leaf ? s->page.n_cells : s->spans->end;
     }
-    rc = parse_cell(s->side, &s->page, s->next_cell++, &s->cell);
+    rc = btree_cell(s->side, &s->page, s->next_cell++, &s->cell);
     if (rc == FLO_OK && s->has_row && !s->page.is_index && s->cell.rowid <= last_rowid) {
         return side_damaged(s->side, s->page.pgno, "has rowids out of order");
     }
@@ -271,11 +274,11 @@ int scan_next(struct scan *s)
 
 int scan_seek(struct scan *s, uint32_t pgno, uint32_t cell)
 {
-    int rc = s->page.pgno == pgno ? FLO_OK : load_page(s->side, pgno, &s->page);
+    int rc = s->page.pgno == pgno ? FLO_OK : btree_load(s->side, pgno, &s->page);
 
     if (rc != FLO_OK) {
         return rc;
     }
     s->next_cell = cell + 1;
-    return parse_cell(s->side, &s->page, cell, &s->cell);
+    return btree_cell(s->side, &s->page, cell, &s->cell);
 }

@@ -74,6 +74,11 @@ int side_read(const struct side *side, uint32_t pgno, uint8_t *page);
 /* Returns FLO_CORRUPT. The fault continues the words "page 7". */
 int side_damaged(const struct side *side, uint32_t pgno, const char *fault);
 
+/* One page. An interior page has n_cells + 1 children; that of a table has no cells with rows. */
+int btree_load(const struct side *side, uint32_t pgno, struct btree_page *p);
+uint32_t btree_child(const struct side *side, const struct btree_page *p, uint32_t i);
+int btree_cell(const struct side *side, const struct btree_page *p, uint32_t i, struct cell *c);
+
 /* False: skip this page and all below it. A root is its own parent. */
 typedef bool btree_enter_cb(void *data, uint32_t pgno, uint32_t parent);
 

@@ -9,4 +9,5 @@ changes_libdiffer_a_SOURCES = \
     changes/page_map.c changes/page_map.h \
     changes/record.c changes/record.h \
     changes/rows.c changes/rows.h \
-    changes/schema.c changes/schema.h
+    changes/schema.c changes/schema.h \
+    changes/wipe.c changes/wipe.h

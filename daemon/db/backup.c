@@ -23,7 +23,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "changes/wipe.h"
 #include "core/error.h"
+#include "core/moment.h"
 #include "core/replica.h"
 #include "core/wal.h"
 #include "daemon/base/log.h"
@@ -69,6 +71,8 @@ struct backup
     uint8_t *image;  /* owned; a page to be hashed, while not in batch */
     uint32_t rotten; /* the first hashed page that is corrupt; its repair would end the stream, so it waits */
     bool rotten_in_wal;
+    struct wipe *wipe; /* owned; nullptr unless it is wanted */
+    char why[MOMENT_WHY_BYTES];
 };
 
 static void step(struct backup *b);
@@ -118,6 +122,7 @@ static void destroy(struct backup *b)
         link = &(*link)->next;
     }
     *link = b->next;
+    free(b->wipe);
     free(b->image);
     free(b->batch);
     free(b);
@@ -174,10 +179,46 @@ static void begin_reading(struct backup *b)
     step(b);
 }
 
+static int read_for_wipe(void *held, uint32_t pgno, uint8_t *image)
+{
+    return held_view_page(held, pgno, image);
+}
+
+static int survey(struct held_view *h)
+{
+    struct backup *b = backup_of(h);
+    int rc;
+
+    if (b->wipe == nullptr) {
+        b->wipe = wipe_new((struct page_source){read_for_wipe, h, h->view.page_size, h->view.n_pages},
+                           h->db->node->settings.dir, b->why);
+    }
+    rc = b->wipe != nullptr ? wipe_survey(b->wipe) : FLO_NOMEM;
+    return rc == FLO_CORRUPT && h->rotten == 0 ? FLO_PROTOCOL : rc;
+}
+
+static void surveyed(struct held_view *h)
+{
+    struct backup *b = backup_of(h);
+
+    b->began_at = now(b);
+    if (h->rc == FLO_OK) {
+        begin_reading(b);
+    } else if (h->rc == FLO_STALE && b->rc == FLO_OK && !b->released) {
+        held_view_work(h, survey, surveyed);
+    } else {
+        fail(b, h->rc);
+    }
+}
+
 static void opened(struct held_view *h)
 {
     struct backup *b = backup_of(h);
 
+    if (h->rc == FLO_OK && b->want.wiped) {
+        held_view_work(h, survey, surveyed);
+        return;
+    }
     if (h->rc == FLO_OK) {
         begin_reading(b);
         return;
@@ -218,7 +259,7 @@ static void closed(struct held_view *h)
 
 static int read_page(struct backup *b, uint32_t pgno, uint8_t *image)
 {
-    int rc = held_view_page(&b->held, pgno, image);
+    int rc = b->wipe != nullptr ? wipe_read(b->wipe, pgno, image) : held_view_page(&b->held, pgno, image);
 
     if (rc == FLO_OK && pgno == 1 && !b->want.for_history) {
         image[18] = image[19] = 1; /* rollback mode: opens read-only, too */

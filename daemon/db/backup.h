@@ -55,6 +55,7 @@ struct backup_want
     bool admin;   /* an administrator asks */
     bool for_history; /* the pages as they are, for daemon/history/copier.h */
     bool current; /* wait for what was committed before the request (catch_up.h) */
+    bool wiped;   /* without what was deleted (changes/wipe.h); all pages are then read once before it begins */
     bool exact;   /* as of txid, not of now */
     uint64_t txid;
     struct claim claim;
@@ -81,7 +82,8 @@ int backup_begin(struct node *n, const char *name, struct backup_want want,
                  void (*wake)(void *data), void *data, struct backup **out);
 
 /* FLO_STALE: not yet, wake follows. Other errors: it has ended; FLO_TIMEOUT: the
- * txid did not come within BACKUP_WAIT_MS; FLO_BUSY: no view could be opened. */
+ * txid did not come within BACKUP_WAIT_MS; FLO_BUSY: no view could be opened; FLO_PROTOCOL: it is to be wiped, and
+ * the database is malformed. */
 int backup_info(const struct backup *b, struct backup_info *out);
 
 /* The next bytes, at most n: how many; 0: not yet, wake follows; -1: it has

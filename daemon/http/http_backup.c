@@ -11,6 +11,8 @@
  *   - MHD asks for the body piece by piece, when the socket has taken the piece
  *     before; it is suspended whenever the next batch is not read yet
  *
+ * A token without access to the history gets the file wiped (changes/wipe.h), and no hashes.
+ *
  * A backup that ends early closes the connection before Content-Length bytes
  * were sent, so the client knows. A client that does not take a piece within
  * http_deadline_ms is cut off; so is one that takes less than VIEW_RATE_MIN on average,
@@ -28,9 +30,11 @@
 #include "daemon/db/catalog.h"
 #include "daemon/http/http.h"
 #include "daemon/http/http_routes.h"
+#include "history/reach.h"
 
 static const struct http_refusal refusals[] = {
     {FLO_INVALID, MHD_HTTP_BAD_REQUEST, "bad_txid"},
+    {FLO_BEFORE_TOKEN, MHD_HTTP_FORBIDDEN, "before_token"},
     {FLO_NOTFOUND, MHD_HTTP_NOT_FOUND, "not_found"},
     {FLO_NOLEADER, MHD_HTTP_SERVICE_UNAVAILABLE, "starting"},
     {FLO_MISMATCH, MHD_HTTP_CONFLICT, "passed"},
@@ -49,6 +53,11 @@ static const char *explain(int rc)
             return "'at' must be a transaction number, as in ?at=28";
         case FLO_NOTFOUND:
             return "this node knows no such database; /_db lists the databases";
+        case FLO_BEFORE_TOKEN:
+            return "pages may hold what was deleted before this token was made: " REACH_REMEDY;
+        case FLO_PROTOCOL:
+            return "the database is malformed, so deleted rows cannot be left out: run PRAGMA integrity_check, "
+                   "or " REACH_REMEDY;
         case FLO_NOLEADER:
             return HTTP_TEXT_STARTING;
         case FLO_MISMATCH:
@@ -169,10 +178,14 @@ enum MHD_Result http_backup(struct http_request *req, const char *name,
                             bool hashes)
 {
     struct backup_want want = {
-        .hashes = hashes, .admin = req->role == ROLE_ADMIN, .current = !hashes, .claim = req->claim};
+        .hashes = hashes, .admin = req->role == ROLE_ADMIN, .current = !hashes, .claim = req->claim,
+        .wiped = req->history_from != 0};
     struct backup_info info;
     int rc = hashes ? read_at(req->c, &want) : FLO_OK;
 
+    if (hashes && want.wiped && catalog_find(req->node->catalog, name) != nullptr) { /* a hash would confirm a guess */
+        rc = FLO_BEFORE_TOKEN;
+    }
     if (rc == FLO_OK && req->backup == NULL) {
         rc = backup_begin(req->node, name, want, on_wake, req, &req->backup);
     }

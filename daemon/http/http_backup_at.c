@@ -2,6 +2,7 @@
  *
  *   - the request is suspended until the moment's file is built (http_moment)
  *   - the background thread opens the file and reads it, a piece whenever the last one is sent
+ *   - for a token without access to the history, it surveys the file first, and wipes each page (changes/wipe.h)
  *   - the reply names the moment in X-Flotilla-Txid, X-Flotilla-Checksum and X-Flotilla-Time. Older
  *     releases ignore ?at= and send the present, so clients must look for X-Flotilla-Time
  *
@@ -14,6 +15,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "changes/btree.h"
+#include "changes/wipe.h"
+#include "core/error.h"
 #include "daemon/base/node.h"
 #include "daemon/history/history.h"
 #include "daemon/history/moments.h"
@@ -38,6 +42,11 @@ struct download
     uint64_t bytes;       /* of the file */
     uint64_t from, until; /* the part of it that is in piece */
     char piece[PIECE_BYTES];
+
+    bool is_wiped, is_surveying;
+    struct wipe *wipe; /* owned */
+    uint32_t page_size;
+    char why[MOMENT_WHY_BYTES]; /* if the database is malformed */
 };
 
 static struct download **list_of(const struct http_request *req)
@@ -73,6 +82,7 @@ static void close_run(struct job *job)
     if (d->fd >= 0) {
         close(d->fd);
     }
+    free(d->wipe);
 }
 
 static void close_done(struct job *job)
@@ -88,6 +98,33 @@ static void discard(struct download *d)
         close_run(&d->job);
         free(d);
     }
+}
+
+static int read_page(void *data, uint32_t pgno, uint8_t *page)
+{
+    const struct download *d = data;
+
+    return pread(d->fd, page, d->page_size, (off_t)(pgno - 1) * d->page_size) == d->page_size ? FLO_OK : FLO_IO;
+}
+
+/* The piece has just been read. */
+static int wipe_piece(struct download *d, size_t n)
+{
+    int rc;
+
+    if (d->wipe == nullptr) {
+        d->page_size = load_u16_be(d->piece + 16) >= BTREE_PAGE_MIN ? load_u16_be(d->piece + 16) : BTREE_PAGE_MAX;
+        d->wipe = wipe_new((struct page_source){read_page, d, d->page_size, (uint32_t)(d->bytes / d->page_size)},
+                           d->node->settings.dir, d->why);
+    }
+    if (n % d->page_size != 0) {
+        return FLO_CORRUPT;
+    }
+    rc = d->wipe != nullptr ? wipe_survey(d->wipe) : FLO_NOMEM;
+    for (size_t at = 0; rc == FLO_OK && at < n; at += d->page_size) {
+        rc = wipe_read(d->wipe, (uint32_t)((d->until + at) / d->page_size + 1), (uint8_t *)d->piece + at);
+    }
+    return rc;
 }
 
 static void read_run(struct job *job)
@@ -108,6 +145,15 @@ static void read_run(struct job *job)
     if (n < 0 || (n == 0 && d->until < d->bytes)) {
         d->error = n < 0 ? errno : EIO;
         return;
+    }
+    if (d->is_wiped && n > 0) {
+        int rc = wipe_piece(d, (size_t)n);
+
+        d->is_surveying = rc == FLO_STALE;
+        if (rc != FLO_OK) {
+            d->error = d->is_surveying ? 0 : EIO;
+            return;
+        }
     }
     d->from = d->until;
     d->until += (uint64_t)n;
@@ -177,8 +223,8 @@ static enum MHD_Result reply(struct download *d)
 
     if (d->error != 0) {
         snprintf(text, sizeof text,
-                 "the file of that moment cannot be read (%s): try again, or ask another node",
-                 strerror(d->error));
+                 "the file of that moment cannot be read (%.200s): try again, or ask another node",
+                 d->why[0] != '\0' ? d->why : strerror(d->error));
         return http_reply_error(d->req->c, MHD_HTTP_INTERNAL_SERVER_ERROR, "internal", text, NULL);
     }
     r = MHD_create_response_from_callback(d->bytes, HTTP_BACKUP_BLOCK, on_read, d, NULL);
@@ -195,6 +241,9 @@ enum MHD_Result http_backup_at(struct http_request *req, const char *name, const
     struct download *d = req->task;
     enum MHD_Result result;
 
+    if (d != NULL && !d->is_reading && d->is_surveying) {
+        return read_piece(d) ? MHD_YES : MHD_NO;
+    }
     if (d != NULL) {
         return d->is_reading ? MHD_NO : reply(d);
     }
@@ -214,6 +263,7 @@ enum MHD_Result http_backup_at(struct http_request *req, const char *name, const
     d->node = req->node;
     d->req = req;
     d->fd = -1;
+    d->is_wiped = req->history_from != 0;
     snprintf(d->path, sizeof d->path, "%s/" MOMENTS_DIRECTORY "/%s", req->node->settings.dir,
              req->moment->file);
     d->next = *list_of(req);

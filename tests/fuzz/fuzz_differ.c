@@ -3,11 +3,14 @@
  *
  *  - only pages that exist are read, and every step ends
  *  - every change is well formed, and an update changes a value but not the key
- *  - a step succeeds, or says what is wrong with the database */
+ *  - a step succeeds, or says what is wrong with the database
+ *  - wiping (changes/wipe.h) ends, too, and stays within the pages */
+#include <stdlib.h>
 #include <string.h>
 #include <xxhash.h>
 
 #include "changes/layout.h"
+#include "changes/wipe.h"
 #include "core/error.h"
 #include "core/moment.h"
 #include "tests/fuzz/fuzz.h"
@@ -91,6 +94,20 @@ static int step(struct differ *d, struct image *before, struct image *after)
                        &(struct differ_sink){NULL, wants_rows, take_schema, take_row, false});
 }
 
+static void wipe(struct image *image)
+{
+    char why[MOMENT_WHY_BYTES];
+    struct wipe *w = wipe_new((struct page_source){read_page, image, PAGE_BYTES, image->n_pages}, "/tmp", why);
+    uint8_t page[PAGE_BYTES];
+    int rc = wipe_survey(w);
+
+    for (uint32_t pgno = 1; rc == FLO_OK && pgno <= image->n_pages; pgno++) {
+        rc = wipe_read(w, pgno, page);
+    }
+    REQUIRE(rc == FLO_OK || rc == FLO_CORRUPT);
+    free(w);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
     struct image before = {0}, after = {0};
@@ -111,6 +128,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         why[0] = '\0';
         rc = step(d, &before, &after);
         REQUIRE(rc == FLO_OK || ((rc == FLO_CORRUPT || rc == FLO_VERSION) && why[0] != '\0'));
+        wipe(&after);
         before = after;
     }
     differ_free(d);
