@@ -82,7 +82,11 @@ static int read_line(struct scan *s)
         uint32_t n;
         int rc;
 
-        if (s->unread.len == 0 && changes_ask_next(&s->ask, is_interrupted, s, &s->unread) != FLO_OK) {
+        if (s->unread.len == 0 && (rc = changes_ask_next(&s->ask, is_interrupted, s, &s->unread)) != FLO_OK) {
+            if (rc == FLO_BEFORE_TOKEN) {
+                fail(s, s->ask.why);
+                return SQLITE_AUTH;
+            }
             return is_interrupted(s) ? SQLITE_INTERRUPT : fail(s, s->ask.why);
         }
         if (s->unread.len == 0) {

@@ -11,6 +11,7 @@
 #include "daemon/db/catch_up.h"
 #include "daemon/history/history.h"
 #include "daemon/members/read_index.h"
+#include "history/reach.h"
 
 #define WAKE_MS 1000
 #define RETRY_MS 100
@@ -79,8 +80,14 @@ static int admit(struct consumer *c)
         return rc;
     }
     assert(row != NULL);
+    if (c->query.history_from > raft_last_applied(&c->node->raft)) {
+        return fail_with(c->why, FLO_BUSY, REACH_UNKNOWN);
+    }
+    if (*from == CHANGES_TO_NOW) {
+        *from = newest;
+        c->query.history_from = 0; /* the present is within every reach */
+    }
     c->query.life = history_life(row);
-    *from = *from == CHANGES_TO_NOW ? newest : *from;
     c->to = ends_now ? newest : c->to;
     c->state = CONSUMER_SEEKING;
     return FLO_OK;
@@ -214,6 +221,16 @@ static int copy_frames(struct consumer *c, struct cursor frames, struct buf *out
     return out->len > before ? FLO_OK : FLO_STALE;
 }
 
+/* A worker checks the reach before its first frame. So a consumer needs a source of its own reach to begin with, and
+ * no other's refusal must end it. */
+static bool may_share(const struct consumer *c, const struct changes_source *s)
+{
+    bool is_admitted = c->query.history_from == 0 || c->state == CONSUMER_READING;
+
+    return query_equal(&s->query, &c->query) &&
+           (s->query.history_from == c->query.history_from || (is_admitted && s->backlog.frames.len > 0));
+}
+
 /* A source's failure counts only for its own consumers at that very place. Others try for themselves. */
 static int read_frames(struct consumer *c, struct buf *out, size_t enough)
 {
@@ -223,7 +240,7 @@ static int read_frames(struct consumer *c, struct buf *out, size_t enough)
         struct cursor frames;
         int rc = FLO_STALE;
 
-        if (!query_equal(&s->query, &c->query) || (has_failed && s != c->source)) {
+        if (!may_share(c, s) || (has_failed && s != c->source)) {
             continue;
         }
         verdict = backlog_find(&s->backlog, &c->place, &frames);

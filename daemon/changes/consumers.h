@@ -70,6 +70,7 @@ void consumer_close(struct consumer *c);
  *   FLO_INVALID    there is no such database
  *   FLO_UNKNOWN    this node keeps no history
  *   FLO_MISMATCH   the place is of another database, or this one was dropped
+ *   FLO_BEFORE_TOKEN   the place lies before the caller's reach
  *   FLO_NOTFOUND   no member's history has what follows; FLO_LOST: too few have answered to be sure
  *   FLO_BUSY, FLO_BUFFER_FULL, FLO_NOLEADER, FLO_DESYNCED (the disk hangs), and the worker's errors */
 int consumer_read(struct consumer *c, struct buf *out, size_t enough);

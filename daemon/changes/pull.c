@@ -79,6 +79,9 @@ static const char *read_request(struct consumer *c, const struct wire_msg *m)
     struct wire_blob tables = m->changes.tables;
 
     c->place = changes_place_load(&place);
+    if (c->query.is_for_member && place.n > 0) {
+        c->query.history_from = cursor_u64(&place);
+    }
     c->to = m->changes.to;
     c->query.life = m->changes.life;
     c->query.form = m->changes.form;
@@ -94,9 +97,11 @@ static const char *read_request(struct consumer *c, const struct wire_msg *m)
     return NULL;
 }
 
-static void begin(const struct asker *a, const char *db, bool is_admin, const struct wire_msg *m)
+static void begin(const struct asker *a, const char *db, bool is_admin, uint64_t history_from,
+                  const struct wire_msg *m)
 {
-    struct consumer c = {.query.is_for_member = a->link == NULL, .is_admin = is_admin, .is_pull = true, .wake = go_on};
+    struct consumer c = {.query = {.is_for_member = a->link == NULL, .history_from = history_from},
+                         .is_admin = is_admin, .is_pull = true, .wake = go_on};
     const char *problem = read_request(&c, m);
     struct pull *p;
 
@@ -120,7 +125,7 @@ static void begin(const struct asker *a, const char *db, bool is_admin, const st
 }
 
 void pull_for_client(struct node *n, struct link *link, struct pull **slot, const char *db, enum role role,
-                     const struct wire_msg *m)
+                     uint64_t history_from, const struct wire_msg *m)
 {
     const struct asker a = {n, m->request, 0, link, slot};
 
@@ -130,11 +135,11 @@ void pull_for_client(struct node *n, struct link *link, struct pull **slot, cons
     if (role < ROLE_READ) {
         refuse(&a, FLO_INVALID, "permission denied: this user may not read that database");
     } else {
-        begin(&a, db, role == ROLE_ADMIN, m);
+        begin(&a, db, role == ROLE_ADMIN, history_from, m);
     }
 }
 
 void pull_for_member(struct node *n, uint32_t from, const struct wire_msg *m)
 {
-    begin(&(struct asker){n, m->request, from, NULL, NULL}, m->changes.db, false, m);
+    begin(&(struct asker){n, m->request, from, NULL, NULL}, m->changes.db, false, 0, m);
 }

@@ -10,7 +10,7 @@ struct pull;
 
 /* role is the client's for db. *slot has the pull until it is answered, which may be at once. */
 void pull_for_client(struct node *n, struct link *link, struct pull **slot, const char *db, enum role role,
-                     const struct wire_msg *m);
+                     uint64_t history_from, const struct wire_msg *m);
 void pull_cancel(struct pull *p);
 
 void pull_for_member(struct node *n, uint32_t from, const struct wire_msg *m);

@@ -73,10 +73,16 @@ bool source_look_at_log(struct changes_source *s)
 
 /* ---- Frames and failures ------------------------------------------------------------------- */
 
+/* No other member would answer differently. */
+static bool is_final(int rc)
+{
+    return rc == FLO_MISMATCH || rc == FLO_BEFORE_TOKEN;
+}
+
 /* The first reason stands, unless it says "gone for good" and another member knows better. */
 static void keep_reason(struct changes_source *s, int rc, const char *why)
 {
-    if (s->rc != FLO_OK && rc != FLO_MISMATCH && (s->rc != FLO_NOTFOUND || rc == FLO_NOTFOUND)) {
+    if (s->rc != FLO_OK && !is_final(rc) && (s->rc != FLO_NOTFOUND || rc == FLO_NOTFOUND)) {
         return;
     }
     if (s->state == SOURCE_REMOTE) {
@@ -89,10 +95,10 @@ static void keep_reason(struct changes_source *s, int rc, const char *why)
 void source_give_up(struct changes_source *s, int rc, const char *why)
 {
     keep_reason(s, rc, why);
-    if (s->state == SOURCE_LOCAL && rc != FLO_NOTFOUND && rc != FLO_MISMATCH && rc != FLO_BUSY) {
+    if (s->state == SOURCE_LOCAL && rc != FLO_NOTFOUND && !is_final(rc) && rc != FLO_BUSY) {
         log_warn("changes_failed", "db=%s reason=%s", log_db(s->query.db), log_quote(why));
     }
-    if (rc == FLO_MISMATCH || s->query.is_for_member) {
+    if (is_final(rc) || s->query.is_for_member) {
         enter(s, SOURCE_FAILED);
     } else if (s->state == SOURCE_LOCAL) {
         enter(s, SOURCE_REMOTE);
@@ -164,9 +170,10 @@ static void on_answer(struct peer_request *r, const struct wire_msg *m, int rc)
 static void ask(struct changes_source *s, uint32_t id)
 {
     struct wire_msg m = {.type = MSG_CHANGES};
-    uint8_t place[CHANGES_PLACE_BYTES];
+    uint8_t place[CHANGES_PLACE_BYTES + sizeof(uint64_t)];
 
     changes_place_store(place, &s->backlog.end);
+    store_u64(place + CHANGES_PLACE_BYTES, s->query.history_from); /* acb853cb ignores it, and records no tokens */
     snprintf(m.changes.db, sizeof m.changes.db, "%s", s->query.db);
     m.changes.life = s->query.life;
     m.changes.form = (uint8_t)s->query.form;

@@ -15,6 +15,8 @@
 #include "daemon/base/owner.h"
 #include "daemon/changes/event.h"
 #include "dialect/library.h"
+#include "history/listing.h"
+#include "history/reach.h"
 
 #define MEMORY_MAX (2ul << 30) /* the page maps of the largest database fit */
 #define NICE 10
@@ -82,6 +84,21 @@ static int write_step(struct reader *r, const struct versions_step *step)
     return event_write_all(&r->out, &r->order.query, r->differ, step, &start, &r->unknown);
 }
 
+static int check_reach(struct reader *r, const char *dir)
+{
+    const struct changes_query *q = &r->order.query;
+    const struct changes_place *from = &r->order.from;
+    struct listing l = {.track = {.dir = dir, .db = q->db}, .life = q->life};
+    int rc = listing_refresh(&l, r->why);
+
+    if (rc == FLO_OK) {
+        rc = reach_check(&l.own, q->history_from, from->at.position.txid - (from->kind == PLACE_IN_TRANSACTION),
+                         &(struct moment){.position.txid = r->expected_txid}, r->why);
+    }
+    track_close(&l.track);
+    return rc;
+}
+
 /* The step after the place is read before the place is confirmed. A consumer at the edge of a gap then gets
  * an error instead of a stream that fails each time. */
 static int begin(struct reader *r, const char *dir)
@@ -124,6 +141,9 @@ static int stream(struct reader *r, const char *dir)
     struct versions_step step;
     int rc = await_news(r, -1);
 
+    if (rc == FLO_OK && r->order.query.history_from != 0) {
+        rc = check_reach(r, dir);
+    }
     if (rc == FLO_OK) {
         rc = begin(r, dir);
     }

@@ -6,6 +6,7 @@
 #include "daemon/changes/pull.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/history/moments.h"
+#include "daemon/sql/service.h"
 
 static void refuse(struct session *s, uint64_t request, int rc, const char *why)
 {
@@ -73,7 +74,8 @@ void session_changes(struct session *s, const struct wire_msg *m)
 {
     struct node *n = s->owner->node;
     char db[DB_NAME_MAX + 1];
+    uint64_t history_from = sql_history_from(n->sql[ROLE_READ], s->pid) | sql_history_from(n->sql[ROLE_WRITE], s->pid);
 
     catalog_meant(n->catalog, m->changes.db, db);
-    pull_for_client(n, &s->link, &s->pull, db, session_role(s, db), m);
+    pull_for_client(n, &s->link, &s->pull, db, session_role(s, db), history_from, m);
 }

@@ -19,6 +19,7 @@
 #include "daemon/db/upkeep.h"
 #include "daemon/history/history.h"
 #include "daemon/members/read_index.h"
+#include "history/reach.h"
 
 #define SWEEP_MS 30000
 #define SHORT_SWEEP_MS 1000 /* while the disk is short of space */
@@ -216,6 +217,14 @@ static int answer(struct moment_request *r, const struct track *t, struct spot *
         return FLO_NOTFOUND;
     }
     r->moment = s->moment;
+    if (rc == FLO_OK && r->history_from != 0) {
+        r->earliest.position.txid = r->newest_txid;
+        rc = reach_check(t, r->history_from, r->overview != NULL ? 0 : s->moment.position.txid, &r->earliest, r->why);
+        if (rc != FLO_OK && r->overview == NULL) {
+            return rc;
+        }
+        rc = FLO_OK; /* an overview has no rows */
+    }
     if (r->overview != NULL && rc == FLO_OK) {
         return rewind_overview(t, r->has_moment ? s : NULL, r->n_changes, r->overview, r->why);
     }
@@ -405,6 +414,10 @@ static int check_query(struct history *h, const struct moment_query *q, struct m
         *why = "this node keeps no history: its 'history' setting is 0";
         return FLO_NOTFOUND;
     }
+    if (q->history_from > raft_last_applied(&h->node->raft)) {
+        *why = REACH_UNKNOWN;
+        return FLO_NOLEADER;
+    }
     *why = h->is_closing
                ? "this node is stopping: ask another one"
                : "too many history requests are waiting: try again, or ask another node";
@@ -438,6 +451,7 @@ int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void
                                  .is_admin = q->is_admin,
                                  .can_index = q->can_index,
                                  .claim = q->claim,
+                                 .history_from = q->history_from,
                                  .n_changes = q->n_changes,
                                  .done = done,
                                  .data = data,

@@ -35,6 +35,7 @@ struct moment_query
     const char *typed;  /* what the user wrote for db, which may also mean a dropped database */
     bool can_index;     /* the caller can read the track itself (history/versions.h) */
     struct claim claim;
+    uint64_t history_from; /* not 0: the caller's reach (history/reach.h) */
 };
 
 /* The caller reads the fields from rc on, once done was called. */
@@ -46,6 +47,7 @@ struct moment_request
     struct moment_wanted wanted;
     bool has_moment, is_admin, can_index;
     struct claim claim;
+    uint64_t history_from;
     unsigned n_changes;
     void (*done)(void *data); /* NULL: nobody waits any more */
     void *data;
@@ -59,9 +61,11 @@ struct moment_request
     atomic_bool cancelled;
     struct job job;
 
-    int rc; /* as in rewind.h, or FLO_INVALID: there never was such a moment; FLO_NOLEADER: the node cannot tell */
+    int rc; /* as in rewind.h, or FLO_INVALID: there never was such a moment; FLO_NOLEADER: the node cannot tell;
+             * FLO_BEFORE_TOKEN */
     char why[MOMENT_WHY_BYTES];
     struct moment moment;
+    struct moment earliest;       /* of an overview: the caller may see nothing before it */
     uint32_t serial;              /* of the moment's segment */
     char file[MOMENT_NAME_BYTES]; /* "": the caller is to read the track */
     struct overview *overview; /* owned */

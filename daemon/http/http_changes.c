@@ -25,6 +25,7 @@
 
 static const struct http_refusal refusals[] = {
     {FLO_IDENTITY, MHD_HTTP_FORBIDDEN, "access_ended"},
+    {FLO_BEFORE_TOKEN, MHD_HTTP_FORBIDDEN, "before_token"},
     {FLO_INVALID, MHD_HTTP_NOT_FOUND, "not_found"},
     {FLO_UNKNOWN, MHD_HTTP_NOT_FOUND, "no_history"},
     {FLO_MISMATCH, MHD_HTTP_GONE, "gone"},
@@ -350,6 +351,7 @@ enum MHD_Result http_changes(struct http_request *req, const char *path, const c
         struct arguments a = {{.is_admin = req->role == ROLE_ADMIN, .wake = on_wake, .data = req}, .from = "now"};
 
         a.consumer.claim = req->claim;
+        a.consumer.query.history_from = req->history_from;
         snprintf(a.consumer.query.db, sizeof a.consumer.query.db, "%s", name);
         read_arguments(req->c, &a);
         if (a.problem != NULL) {

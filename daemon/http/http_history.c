@@ -19,6 +19,7 @@
 static const struct http_refusal refusals[] = {
     {FLO_INVALID, MHD_HTTP_BAD_REQUEST, "bad_moment"},
     {FLO_NOTFOUND, MHD_HTTP_NOT_FOUND, "no_history"},
+    {FLO_BEFORE_TOKEN, MHD_HTTP_FORBIDDEN, "before_token"},
     {FLO_CORRUPT, MHD_HTTP_INTERNAL_SERVER_ERROR, "history_damaged"},
     {FLO_NOLEADER, MHD_HTTP_SERVICE_UNAVAILABLE, "no_leader"},
     {FLO_BUSY, MHD_HTTP_SERVICE_UNAVAILABLE, "overloaded"},
@@ -60,7 +61,8 @@ bool http_moment(struct http_request *req, const char *name, const char *at, uns
                  enum MHD_Result *result)
 {
     bool can_index = req->kv != NULL && !req->kv->submitted; /* see http_sql_begin_again */
-    struct moment_query q = {name, at, req->role == ROLE_ADMIN, n_changes, req->path.typed, can_index, req->claim};
+    struct moment_query q = {name, at, req->role == ROLE_ADMIN, n_changes, req->path.typed, can_index, req->claim,
+                             req->history_from};
     const char *why = "";
     int rc = FLO_OK;
 
@@ -124,14 +126,20 @@ static json_t *overview_json(const struct moment_request *r, const struct http_r
 
     for (unsigned i = 0; i < o->n_stretches; i++) {
         const struct stretch *s = &o->stretches[i];
+        const struct moment *from = s->from.position.txid < r->earliest.position.txid ? &r->earliest : &s->from;
 
+        if (s->to.position.txid < from->position.txid) {
+            continue;
+        }
         failed |= json_array_append_new(stretches,
-                                        json_pack("{s:o, s:o, s:o}", "from", moment_json(&s->from),
+                                        json_pack("{s:o, s:o, s:o}", "from", moment_json(from),
                                                   "to", moment_json(&s->to), "dropped_at",
                                                   time_json(s->dropped_us)));
     }
     for (unsigned i = 0; i < o->n_changes; i++) {
-        failed |= json_array_append_new(changes, change_json(&o->changes[i]));
+        if (o->changes[i].before.position.txid >= r->earliest.position.txid) {
+            failed |= json_array_append_new(changes, change_json(&o->changes[i]));
+        }
     }
     return json_pack("{s:s, s:I, s:I, s:o, s:o, s:o}", "database", failed ? NULL : label,
                      "node_id", (json_int_t)n->settings.id, "size_bytes", (json_int_t)o->bytes, "at",

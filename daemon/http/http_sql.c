@@ -19,6 +19,7 @@
 #include "daemon/sql/service.h"
 #include "daemon/sql/slot.h"
 #include "daemon/writers/lease.h"
+#include "history/reach.h"
 
 #define TIMEOUT_DEFAULT_S 30
 #define TIMEOUT_MAX_S 3600
@@ -208,6 +209,7 @@ static enum MHD_Result submit(struct http_request *req, const char *name)
     uint32_t node;
 
     job->timeout_ms = TIMEOUT_DEFAULT_S * 1000;
+    job->history_from = req->history_from;
     r->op = req->op;
     strcpy(r->id, name); /* valid: it fits */
     r->linearizable = req->path.linearizable; /* libSQL's clients take no arguments in their URL */
@@ -226,6 +228,10 @@ static enum MHD_Result submit(struct http_request *req, const char *name)
     if (r->has_key && r->baton[0] != '\0') {
         return http_kv_refuse(req, MHD_HTTP_BAD_REQUEST, "bad_request", "baton",
                               "a request for a past moment cannot use a baton");
+    }
+    if (req->history_from == UINT64_MAX && job->body.len > 0 &&
+        memmem(job->body.data, job->body.len, "flotilla_changes", strlen("flotilla_changes")) != nullptr) {
+        return http_kv_refuse(req, MHD_HTTP_SERVICE_UNAVAILABLE, "busy", "", REACH_UNKNOWN); /* the worker would say 500 */
     }
     node = sql_baton_node(r->baton);
     if (node != 0 && node != req->node->settings.id) {

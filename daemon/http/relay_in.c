@@ -100,7 +100,7 @@ static struct relayed *begin(struct node *n, uint32_t from, const struct wire_ms
     struct relayed *r;
     struct sql_job *job;
 
-    if (m->relay.step > WIRE_RELAY_RUN || role < ROLE_READ || role > ROLE_ADMIN ||
+    if ((m->relay.step > WIRE_RELAY_RUN && m->relay.step != WIRE_RELAY_REACH) || role < ROLE_READ || role > ROLE_ADMIN ||
         n->sql[role] == NULL || m->relay.route > SQL_CURSOR - SQL_QUERY || m->relay.timeout_ms == 0 ||
         !db_name_valid(m->relay.db) || !(is_forwarded ? role >= ROLE_WRITE : sql_baton_is_kept(m->relay.baton))) {
         return NULL;
@@ -159,6 +159,10 @@ void relay_message(struct node *n, uint32_t from, const struct wire_msg *m)
         r = r->next;
     }
     r = r != NULL ? r : begin(n, from, m);
+    if (r != NULL && m->relay.step == WIRE_RELAY_REACH && m->relay.piece.len == sizeof(uint64_t)) {
+        r->job->history_from = load_u64(m->relay.piece.data);
+        return;
+    }
     if (r != NULL && m->relay.step <= WIRE_RELAY_RUN && !r->job->submitted) {
         r->request = m->request;
         take_piece(r, m);

@@ -101,13 +101,21 @@ static void send_next(struct relay_out *r)
     struct wire_msg m = {.type = MSG_RELAY};
 
     m.relay.relay = r->number;
-    m.relay.step = r->may_run ? WIRE_RELAY_FETCH : n == left ? WIRE_RELAY_RUN : WIRE_RELAY_PIECE;
     m.relay.route = (uint8_t)(job->request.op - SQL_QUERY);
     m.relay.role = (uint8_t)(r->req->role | (job->request.is_confined ? WIRE_RELAY_CONFINED : 0));
     m.relay.linearizable = job->request.linearizable;
     m.relay.timeout_ms = job->timeout_ms;
     memcpy(m.relay.db, job->request.id, sizeof m.relay.db);
     memcpy(m.relay.baton, job->request.baton, sizeof m.relay.baton);
+    if (r->sent == 0 && !r->may_run && job->history_from != 0) {
+        uint8_t index[sizeof(uint64_t)];
+
+        store_u64(index, job->history_from);
+        m.relay.step = WIRE_RELAY_REACH;
+        m.relay.piece = (struct wire_blob){index, sizeof index};
+        peers_send(r->req->node->peers, r->to, &m); /* if it is lost, so is the link */
+    }
+    m.relay.step = r->may_run ? WIRE_RELAY_FETCH : n == left ? WIRE_RELAY_RUN : WIRE_RELAY_PIECE;
     m.relay.piece = (struct wire_blob){job->body.data + r->sent, (uint32_t)n};
     r->sent += n;
     r->may_run = n == left;

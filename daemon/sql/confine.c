@@ -6,14 +6,14 @@
 
 #include "core/sql_token.h"
 
-/* All tables of ext/vtab.c; test_tokens.py fails if one is missing. sqlite_stmt has the statements
- * of the connection's earlier callers. flotilla_changes reads only the caller's own database. */
+/* All tables of ext/vtab.c; test_tokens.py fails if one is missing. flotilla_changes reads only the
+ * caller's own database. */
 static const char *const tables[] = {"flotilla_status", "flotilla_nodes", "flotilla_databases",
-                                     "flotilla_client", "sqlite_stmt"};
+                                     "flotilla_client"};
 #define N_TABLES (sizeof tables / sizeof tables[0])
 
 static const char refusal[] = "this token is limited to some databases, so it may neither read the flotilla_ "
-                              "tables and sqlite_stmt, nor use their names anywhere in CREATE or ALTER";
+                              "tables, nor use their names anywhere in CREATE or ALTER";
 
 static int refuse_table(sqlite3 *db, void *data, int argc, const char *const *argv, sqlite3_vtab **table,
                         char **error)

@@ -168,8 +168,8 @@ void sql_explain(struct sql_slot *k, int rc)
     } else if ((rc & 0xff) == SQLITE_FULL) {
         sql_refuse(k, 503, "disk_full", "", "a disk is full; %s", written(k));
     } else {
-        k->error.status = 500;
-        k->error.code = "sql_error";
+        k->error.status = rc == SQLITE_AUTH ? 403 : 500; /* flotilla_changes(); the guard's refusals have a text */
+        k->error.code = rc == SQLITE_AUTH ? "before_token" : "sql_error";
         k->error.field = "";
     }
 }

@@ -149,6 +149,8 @@ int sql_guard_on(struct sql_guard *g, sqlite3 *db)
 {
     int rc = replace_functions(g, db);
 
+    sqlite3_create_module(db, "sqlite_dbpage", nullptr, nullptr); /* it shows deleted rows */
+    sqlite3_create_module(db, "sqlite_stmt", nullptr, nullptr);   /* and this, the statements of earlier callers */
     /* It stays open between requests, so no application's close may count on it (ext/fold.c). */
     sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
     sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);

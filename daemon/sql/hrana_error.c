@@ -33,6 +33,7 @@ static const char *const codes[][2] = {
     {"not_allowed", "SQLITE_AUTH"},         {"role_too_low", "SQLITE_READONLY"},
     {"read_only", "SQLITE_READONLY"},       {"timeout", "TRANSACTION_TIMEOUT"},
     {"unknown_outcome", "COMMIT_UNKNOWN"},  {"result_too_large", "RESPONSE_TOO_LARGE"},
+    {"before_token", "SQLITE_AUTH"},
 };
 
 const char *hrana_code(const char *code, wire_str out)

@@ -211,12 +211,27 @@ void sql_process_each(struct sql_service *service, void (*what)(struct sql_proce
     }
 }
 
-bool sql_has_worker(const struct sql_service *service, uint32_t pid)
+static const struct sql_seat *seat_of(const struct sql_service *service, uint32_t pid)
 {
     for (unsigned i = 0; service != NULL && i < SQL_SLOTS; i++) {
         if (service->workers[i] != NULL && (uint32_t)service->workers[i]->child->process.pid == pid) {
-            return true;
+            return &service->slots[i];
         }
     }
-    return false;
+    return nullptr;
+}
+
+bool sql_has_worker(const struct sql_service *service, uint32_t pid)
+{
+    return seat_of(service, pid) != nullptr;
+}
+
+uint64_t sql_history_from(const struct sql_service *service, uint32_t pid)
+{
+    const struct sql_seat *seat = seat_of(service, pid);
+
+    if (seat == nullptr) {
+        return 0;
+    }
+    return seat->job != nullptr ? seat->job->history_from : UINT64_MAX; /* an orphan may still write what it reads */
 }

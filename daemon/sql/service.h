@@ -91,6 +91,7 @@ struct sql_job
     uint32_t timeout_ms;       /* 0: as all */
     bool may_write;            /* the caller's role; set before sql_job_body */
     struct claim claim;        /* whose share it uses; set then, too */
+    uint64_t history_from;     /* the caller's reach (history/reach.h), for flotilla_changes() */
     bool is_forwarded;         /* by another node */
     bool had_database;         /* this node knew its database when it came */
     bool begins_to_write;      /* so it needs the write lock at once */
@@ -118,6 +119,9 @@ int sql_start(struct sql_service **service, uv_loop_t *loop, const struct sql_op
 void sql_drain(struct sql_service *service);
 bool sql_has_worker(const struct sql_service *service, uint32_t pid);
 bool sql_busy(const struct sql_service *service);
+
+/* That of the job which this process is doing; 0 if it is no worker of the service. */
+uint64_t sql_history_from(const struct sql_service *service, uint32_t pid);
 
 /* End the workers and free the service. cb (may be NULL) is called when they have ended or been
  * abandoned. No job may be left: stop the HTTP server first. */
