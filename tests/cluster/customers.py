@@ -17,7 +17,7 @@ resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_N
 
 
 def token_for(cluster, role, name, *databases):
-    done = cluster.cli("token", role, name, *(f"--database={d}" for d in databases))
+    done = cluster.cli("token", role, name, "--with-history", *(f"--database={d}" for d in databases))
     assert done.returncode == 0, done.stderr
     return done.stdout.strip()
 

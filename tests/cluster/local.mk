@@ -79,6 +79,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_replaced.py \
     tests/cluster/test_orders.py \
     tests/cluster/test_tokens.py \
+    tests/cluster/test_erased.py \
     tests/cluster/test_replaced_closed.py \
     tests/cluster/test_kv.py \
     tests/cluster/test_changes_random.py \

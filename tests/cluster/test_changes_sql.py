@@ -148,7 +148,7 @@ class TestFunction(harness.ClusterTest):
         wait_for("the drop", lambda: not self.node.db(self.database).exists())
         self.client(self.node).sql("CREATE TABLE own(x)")
         self.client(self.node, "other").sql("CREATE TABLE secret(x)")
-        token = self.cluster.cli("token", "read", "test", f"--database={self.database}").stdout.strip()
+        token = self.cluster.cli("token", "read", "test", "--with-history", f"--database={self.database}").stdout.strip()
         self.assertEqual(self.post(sql, Authorization=f"Bearer {token}")["results"][0]["rows"], [["own"]])
         self.database = "other"
         self.assertEqual(self.post(sql, Authorization=f"Bearer {token}")["error"]["code"], "token_limited")

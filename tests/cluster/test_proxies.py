@@ -73,7 +73,7 @@ class TestProxies(harness.ClusterTest):
 
     def setUp(self):
         super().setUp()
-        self.token = self.cluster.cli("token", "write", "test").stdout.strip()
+        self.token = self.cluster.cli("token", "write", "test", "--with-history").stdout.strip()
         self.authority, self.certificate = self.cluster.dir / "authority.pem", self.cluster[1].dir / "flotilla.pem"
         self.tls = ssl.create_default_context(cafile=self.authority)
         with self.cluster[1].client(self.database) as c:

@@ -34,7 +34,7 @@ def rows(n):
 
 @functools.cache
 def token(cluster, role):
-    done = cluster.cli("token", role, "test")
+    done = cluster.cli("token", role, "test", *["--with-history"] * (role == "read"))
     assert done.returncode == 0, done.stderr
     return done.stdout.strip()
 

@@ -104,8 +104,7 @@ class TestLimited(TokenTest):
 
     def test_it_has_its_role_for_its_databases(self):
         reader = self.token("read", OWN, "kv")
-        for rest in "backup", "pages":
-            self.ok(self.ask(reader, f"/_db/{OWN}/{rest}"))
+        self.ok(self.ask(reader, f"/_db/{OWN}/backup"))
         self.ok(self.sql(reader, "SELECT * FROM t"))
         self.ok(self.ask(reader, "/api/kv"))
         self.assertEqual(self.sql(reader, "INSERT INTO t VALUES (1)")[0], 403)
@@ -164,9 +163,6 @@ class TestLimited(TokenTest):
                 self.ok(self.sql(self.acme, "SELECT 1"))
                 self.ok(self.sql(self.all, sql))  # the connection now has it compiled
                 self.assert_error(self.sql(self.acme, sql), "not_allowed")
-
-    def test_it_does_not_see_the_statements_of_other_callers(self):
-        self.assert_error(self.sql(self.acme, "SELECT sql FROM sqlite_stmt"), "not_allowed")
 
     def test_each_function_of_the_extension_is_refused_or_known_to_be_harmless(self):
         harmless = {f"flotilla_{name}" for name in ("position", "leader", "last_commit", "committed", "version")}
