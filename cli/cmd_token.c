@@ -182,8 +182,10 @@ static int issue(const struct args *a, const char *file, struct token *t, char t
         case RECORDED:
             return CLI_OK;
         case RECORDED_AT_USE:
-            complain("note: no node with a leader was reached, so the cluster records this token at its first use. "
-                     "That must come before any member's removal; otherwise make it on a node, or with --nodes");
+            if (isatty(STDERR_FILENO)) { /* it is the usual case for an authority that is kept away from its cluster */
+                complain("note: no node with a leader was reached, so the cluster records this token at its first use. "
+                         "That must come before any member's removal; otherwise make it on a node, or with --nodes");
+            }
             return CLI_OK;
         case RECORDED_NEVER:
             complain("warning: a member still runs 0.5.0, so this token has access to the whole history");

@@ -82,7 +82,7 @@ static int check_empty(const struct setup *s)
         const char *name = e->d_name;
 
         if (strcmp(name, ".") != 0 && strcmp(name, "..") != 0 && strcmp(name, "lost+found") != 0 &&
-            strncmp(name, "flotillad.", 10) != 0 && strcmp(name, NODE_KEY_FILE) != 0 && !(s->stored.id != 0 && db_node_file(name))) {
+            strncmp(name, "flotillad.", 10) != 0 && fnmatch(NODE_KEY_FILE "*", name, 0) != 0 && !(s->stored.id != 0 && db_node_file(name))) {
             complain("%s contains %s, and a new node needs an empty directory: move the contents aside. "
                      "'flotilla import' brings databases in afterwards", s->dir, name);
             rc = CLI_USAGE;

@@ -119,7 +119,10 @@ class JoinTest(unittest.TestCase):
     def assert_refused(self, invitation, words, *more, code=1):
         machine = self.machine()
         self.assertIn(words, machine.cli("join", invitation, *more, code=code))
-        self.assertFalse(machine.dir.exists())
+        if "--replace" in more:  # the invitation has counted it, so it keeps the key for another attempt
+            self.assertEqual([f.name for f in machine.dir.iterdir()], ["flotilla.pem.key"])
+        else:
+            self.assertFalse(machine.dir.exists())
 
     @contextlib.contextmanager
     def writing(self, *machines):

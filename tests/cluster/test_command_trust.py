@@ -350,7 +350,7 @@ class TestFound(TrustTest):
         for command in (["token", "read", "x"], ["token", "revoke", "y"], ["cert", "node", "2=a"],
                         ["cert", "rotate"]):
             self.assertIn("--authority", self.cli(*command, cwd=other, code=USAGE))
-            self.cli(*command, "--authority", "authority.pem", cwd=other)
+            self.cli(*command, "--authority", "authority.pem", cwd=other, code=UNREACHABLE if "revoke" in command else 0)
 
     @with_namespaces
     def test_a_nodes_directory_of_another_user_unless_it_is_the_packages(self):

@@ -56,7 +56,7 @@ class TestRotate(JoinTest):
             self.assertIn(f"step {step} of 3", said)
             self.assertEqual("rotation is unfinished" in b.status(), step < 3)
             self.assertEqual("rotating" in a.run("curl", "-sXPOST", f"{a.host}:7401/_raft/join?address=none"), step < 3)
-            self.assertEqual("recorded: app" in said, step == 2)
+            self.assertEqual("recorded: app" in said, step < 3)
             self.assertEqual(self.ask(b, token, trusted), "200")
             token, trusted = a.cli("token", "read", "app").strip(), shutil.copy(a.dir / "authority.pem", self.base)
             self.assertEqual(self.ask(b, token, trusted), "200")

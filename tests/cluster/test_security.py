@@ -91,7 +91,8 @@ class TestHttp(SecureTest):
             for role in ROLES:
                 status, _ = ask(self.cluster[1], path, method, token=tokens[role])
                 # No role can stand in for an invitation, or for the owner of a node.
-                needs_more = path in ("/_raft/invitation", "/_raft/rotation") or (method, path) == ("POST", "/_raft/config")
+                needs_more = path in ("/_raft/invitation", "/_raft/rotation", "/_raft/token") or \
+                    (method, path) == ("POST", "/_raft/config")
                 allowed = ROLES.index(role) >= ROLES.index(needed) and not needs_more
                 with self.subTest(method=method, path=path, needed=needed, role=role):
                     self.assertEqual(status not in (401, 403), allowed, status)

@@ -1,6 +1,6 @@
 /* What a stranger writes into two headers of HTTP (daemon/http/access.c). The first byte says
  * which: 0 Authorization, 1 Host. Or 2, a pattern for a token; 3, a member's list of revoked names;
- * 4, the bytes of an invitation.
+ * 4, the bytes of an invitation; 5, the registry's text.
  *
  *  - a token is good only if it is, byte for byte, what token_make() makes
  *  - a name is taken whole or not at all, never cut to what might be one of the node's */
@@ -9,9 +9,11 @@
 
 #include "core/error.h"
 #include "daemon/http/access.h"
+#include "daemon/members/tokens.h"
 #include "tests/fuzz/fuzz.h"
 #include "trust/denylist.h"
 #include "trust/invitation.h"
+#include "trust/pepper.h"
 
 #define INPUT_MAX 1000
 
@@ -89,6 +91,27 @@ static void check_invitation(const uint8_t *bytes, size_t n)
     }
 }
 
+/* What parses can be printed and parsed again, and any value can be read as a pepper or a token's record. */
+static void check_registry(const uint8_t *text, size_t n)
+{
+    struct registry_table t = {}, copy = {};
+    const struct registry_entry *e;
+    struct buf printed;
+
+    buf_init(&printed, REGISTRY_BYTES_MAX);
+    if (registry_table_parse(&t, cursor_of(text, n)) == FLO_OK) {
+        REQUIRE(registry_table_print(&t, &printed) == FLO_OK && printed.len <= t.bytes);
+        REQUIRE(registry_table_parse(&copy, cursor_of(printed.data, printed.len)) == FLO_OK && copy.bytes == t.bytes);
+        REQUIRE(pepper_in(&t).n <= PEPPER_WORDS);
+        for (size_t at = 0; (e = registry_table_next(&t, TOKENS_PREFIX, &at)) != nullptr;) {
+            REQUIRE(strchr(token_record_of(e).name, '/') == nullptr && registry_table_find(&copy, e->key)->index == e->index);
+        }
+    }
+    buf_close(&printed);
+    registry_table_close(&t);
+    registry_table_close(&copy);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
     char text[INPUT_MAX + 1];
@@ -102,6 +125,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         check_denylist((const char *)data + 1, n - 1);
     } else if (data[0] == 4) {
         check_invitation(data + 1, n - 1);
+    } else if (data[0] == 5) {
+        check_registry(data + 1, n - 1);
     } else {
         (data[0] == 0 ? check_token : data[0] == 2 ? check_scope : check_host)(text);
     }
