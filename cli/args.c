@@ -89,6 +89,7 @@ static void take_common_rows(struct taken *t, struct args *a, uint64_t allowed)
         {"as", ARG_AS, .text = &a->as},
         {"from", ARG_ARCHIVE, .text = &a->archive},
         {"archive-keys", ARG_ARCHIVE_KEYS, .text = &a->archive_keys},
+        {"identity", ARG_ARCHIVE_KEYS, .text = a->identities, .n = &a->n_identities, .max = ARG_IDENTITIES_MAX},
         {"verify", ARG_VERIFY, .flag = &a->verify},
         {"folder", ARG_FOLDER, .text = &a->folder},
         {"to", ARG_TO, .text = &a->to},

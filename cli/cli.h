@@ -105,7 +105,7 @@ enum {
     ARG_AT = 1ull << 33,
     ARG_AS = 1ull << 34,
     ARG_ARCHIVE = 1ull << 35, /* --from URL */
-    ARG_ARCHIVE_KEYS = 1ull << 36,
+    ARG_ARCHIVE_KEYS = 1ull << 36, /* and --identity, several times */
     ARG_VERIFY = 1ull << 37,
     ARG_MATCH = 1ull << 38,
     ARG_INTEGRITY = 1ull << 39,
@@ -138,6 +138,7 @@ enum {
 
 #define ARG_SCOPE_MAX 16
 #define ARG_TABLES_MAX 16
+#define ARG_IDENTITIES_MAX 16
 
 struct args
 {
@@ -146,6 +147,8 @@ struct args
     const char *authority, *cluster;
     const char *at, *as, *archive, *archive_keys, *folder, *after, *to;
     const char *address, *listen, *minutes, *revoke;
+    const char *identities[ARG_IDENTITIES_MAX];
+    unsigned n_identities; /* like n_scope */
     const char *words[2];
     const char *scope[ARG_SCOPE_MAX];
     unsigned n_scope; /* as given, so it may be more than fit */

@@ -30,6 +30,7 @@ static int keep_settings(struct node *n)
     }
     if (rc == FLO_OK) {
         (void)setting_lines_change(lines, "archive");
+        (void)setting_lines_change(lines, "archive_recipients");
         (void)setting_lines_change(lines, "prefer_leader");
         rc = dirfile_write(n->settings.dir, SETTING_LINES_FILE, lines);
     }

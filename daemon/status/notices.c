@@ -22,6 +22,7 @@ static const struct
                                "own settings and run 'flotilla config unset archive'"},
     [NOTICE_ARCHIVE_UNWRITABLE] = {"archive_unwritable", "could not write the archive as leader",
                                    "check its keys, mounts and network before it is elected"},
+    [NOTICE_ARCHIVE_CLEAR] = {"archive_clear", "cannot keep the archive encrypted", "upgrade or remove that member"},
     [NOTICE_DNS] = {"dns", "has trouble with DNS",
                     "check that name, and the name servers in this machine's /etc/resolv.conf"},
     [NOTICE_LOOPBACK] = {"name_is_loopback", "listens on loopback only", LOOPBACK_REMEDY},

@@ -109,6 +109,7 @@ def node_modules_with(name):
 def child_environment(extra=None, sanitized_extension=False):
     """The caller's settings for flotillad must not leak into a test's."""
     env = {k: v for k, v in os.environ.items() if not k.startswith("FLOTILLA")}
+    env["FLOTILLA_ARCHIVE_RECIPIENTS"] = "none"  # most tests look into an archive's files; "" takes the choice back
     if not suite.SHIPPED:
         # A node that is ended lets its clients go at once, and a test may suspend a daemon for any time.
         env["FLOTILLA_DRAIN_GRACE"] = env["FLOTILLA_DRAIN_DURATION"] = env["FLOTILLA_WATCHDOG"] = "0"
