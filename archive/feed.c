@@ -63,7 +63,7 @@ int feed_send_copy(const struct line *l, const char *dir, const struct track_fil
 
     rc = rc == FLO_OK ? ltx_read(fd, NULL, NULL) : rc; /* older ones will be removed for it */
     if (rc == FLO_OK) {
-        rc = line_put(l, LEVEL_WHOLE, head, fd);
+        rc = line_put(l, LEVEL_WHOLE, head, 0, fd);
     } else {
         track_blame(&t, copy, rc, l->store->why);
     }
@@ -96,12 +96,14 @@ static int send_changes(struct feed *f, struct feed_turn *turn, enum level level
     struct store *s = turn->store;
     struct line l = feed_line(f, turn);
     struct ltx_head head;
+    uint64_t content = 0;
     int fd = open_temporary(s->temporary), rc;
 
+    (void)draft_checksum_with(&f->work->draft, NULL, &content); /* else it is not known */
     if (fd < 0 || draft_write_changes(&f->work->draft, after_txid, fd, &head) != FLO_OK) {
         rc = fail_at(s->why, s->temporary);
     } else {
-        rc = line_put(&l, level, &head, fd);
+        rc = line_put(&l, level, &head, content, fd);
         f->bytes_since_copy += level == LEVEL_SLICE ? (uint64_t)lseek(fd, 0, SEEK_END) : 0;
     }
     if (fd >= 0) {
@@ -434,9 +436,13 @@ static void offer_copy(struct feed *f, struct feed_turn *turn)
     if (copy == NULL || !turn->goal.is_recorded) {
         return;
     }
-    if (copy->number > f->offered.position.txid &&
-        (llabs(turn->mark_us - f->offered.time_us) >= turn->copy_every_us ||
-         f->bytes_since_copy >= 2 * copy->bytes + COPY_AFTER_BYTES)) {
+    if (f->rekey_txid != 0 && copy->number < f->rekey_txid) {
+        turn->is_damaged |= track_base_for(&w->life, UINT32_MAX, UINT64_MAX)->number < f->rekey_txid;
+    } else if (f->rekey_txid != 0 ||
+               (copy->number > f->offered.position.txid &&
+                (llabs(turn->mark_us - f->offered.time_us) >= turn->copy_every_us ||
+                 f->bytes_since_copy >= 2 * copy->bytes + COPY_AFTER_BYTES))) {
+        f->rekey_txid = 0;
         turn->copy = *copy;
         f->offered = (struct moment){{copy->number, 0}, copy->time_us};
         f->bytes_since_copy = 0;

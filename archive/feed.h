@@ -4,7 +4,7 @@
  *   - it asks the archive how far that line can be restored (feed_look.c)
  *   - it finds that position in the track, replays it from there into a draft, and sends the pages
  *     that have changed, until the line is where the log is (feed.c)
- *   - now and then it offers one of the track's whole copies
+ *   - now and then it offers one of the track's whole copies, and at once when the recipients have changed
  *
  * Files end where the leader's times cross a multiple of the interval. So two nodes make the same
  * files of the same transactions, and it does no harm if both send one while the lead changes hands.
@@ -60,7 +60,7 @@ struct feed_turn
     int64_t unsent_us; /* the time of the first transaction that is not sent; 0: there is none */
     int64_t due_us;    /* the mark at which that will be sent */
     bool has_more;     /* it has stopped to let others have their turn */
-    bool is_damaged;   /* the track cannot be used until it has a new base */
+    bool is_damaged;   /* the track needs a new base */
     bool has_lost;     /* the archive has lost files */
     bool needs_pruning;          /* a line has ended, or got a copy */
     struct track_file copy;      /* to be given to feed_send_copy; serial 0: none */
@@ -83,6 +83,7 @@ struct feed
     unsigned n_unmerged;
     struct moment offered; /* the last copy, which may be on its way */
     uint64_t bytes_since_copy;
+    uint64_t rekey_txid;  /* files up to here have other recipients, so it needs a copy from here on; 0: none */
     uint32_t jump_serial; /* the label has the track's jumps up to this segment */
 
     struct feed_work *work; /* owned; NULL: it rests */

@@ -7,6 +7,7 @@ struct listing
 {
     struct line line;
     struct line_files copies, merged, slices;
+    bool has_other_recipients; /* its newest copy, or the last file after that */
 };
 
 /* A stored label is not rewritten for each file, so its txids and terms may be old. */
@@ -58,14 +59,15 @@ static int check_label(struct feed *f, struct feed_turn *turn)
 }
 
 /* Leaves *m as it is if no copy can be read. */
-static int find_copy(const struct listing *all, struct moment *m)
+static int find_copy(struct listing *all, struct moment *m)
 {
     for (size_t i = all->copies.n; i-- > 0;) {
-        struct ltx_head head;
-        int rc = line_peek(&all->line, &all->copies.of[i], &head);
+        struct line_head head;
+        int rc = line_inspect(&all->line, &all->copies.of[i], &head);
 
         if (rc == FLO_OK) {
-            *m = head.last;
+            *m = head.ltx.last;
+            all->has_other_recipients = head.has_other_recipients;
         }
         if (!line_is_fault(rc)) {
             return rc;
@@ -75,14 +77,14 @@ static int find_copy(const struct listing *all, struct moment *m)
 }
 
 /* Move *m on as far as these files lead. The header of the last one has to be readable. */
-static int reach(const struct line *l, const struct line_files *files, struct moment *m)
+static int reach(struct listing *all, const struct line_files *files, struct moment *m)
 {
     uint64_t limit = UINT64_MAX;
 
     while (m->position.txid > 0) {
         const struct line_file *last = NULL;
         uint64_t txid = m->position.txid;
-        struct ltx_head head;
+        struct line_head head;
         int rc;
 
         for (size_t i = 0; i < files->n && files->of[i].first <= txid + 1; i++) {
@@ -94,9 +96,10 @@ static int reach(const struct line *l, const struct line_files *files, struct mo
         if (last == NULL) {
             break;
         }
-        rc = line_peek(l, last, &head);
+        rc = line_inspect(&all->line, last, &head);
         if (rc == FLO_OK) {
-            *m = head.last;
+            *m = head.ltx.last;
+            all->has_other_recipients |= head.has_other_recipients;
         }
         if (!line_is_fault(rc)) {
             return rc;
@@ -157,17 +160,20 @@ static int measure(struct feed *f, struct listing *all, enum feed_check check)
         return rc;
     }
     end = copy;
-    if (check != CHECK_ALL && (rc = reach(l, &all->merged, &end)) != FLO_OK) {
+    if (check != CHECK_ALL && (rc = reach(all, &all->merged, &end)) != FLO_OK) {
         return rc;
     }
     rc = line_list(l, LEVEL_SLICE, check != CHECK_ALL ? end_before(&all->merged, end.position.txid) : 0,
                    &all->slices);
-    if (rc != FLO_OK || (rc = reach(l, &all->slices, &end)) != FLO_OK) {
+    if (rc != FLO_OK || (rc = reach(all, &all->slices, &end)) != FLO_OK) {
         return rc;
     }
     f->sent = end;
     f->offered = copy;
     f->copy = copy.position;
+    if (!all->has_other_recipients || f->rekey_txid == 0) { /* a goal that moved might never be reached */
+        f->rekey_txid = all->has_other_recipients ? end.position.txid : 0;
+    }
     count_files(f, all);
     return FLO_OK;
 }

@@ -39,6 +39,12 @@ static bool is_complete(const struct archive_keys *k)
     return k->id[0] != '\0' && k->secret[0] != '\0';
 }
 
+bool archive_keys_set(struct archive_keys *k, const char *id, const char *secret, const char *token)
+{
+    return set_key(k, 0, id, strlen(id)) == FLO_OK && set_key(k, 1, secret, strlen(secret)) == FLO_OK &&
+           set_key(k, 2, token, strlen(token)) == FLO_OK && is_complete(k);
+}
+
 /* An empty variable counts as unset. */
 static const char *variable(const char *name, const char *otherwise)
 {

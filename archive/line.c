@@ -7,9 +7,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 #include <xxhash.h>
 
+#include "archive/age.h"
 #include "core/clock.h"
 #include "core/error.h"
 
@@ -213,16 +215,71 @@ static bool is_named(const struct ltx_head *head, const struct line_file *f)
     return head->first_txid == f->first && head->last.position.txid == f->last;
 }
 
-int line_peek(const struct line *l, const struct line_file *f, struct ltx_head *head)
+int line_inspect(const struct line *l, const struct line_file *f, struct line_head *head)
 {
     struct store_key key = key_of(l, f);
-    uint8_t bytes[LTX_HEADER];
+    uint8_t bytes[AGE_PEEK_BYTES];
+    struct age_note note;
     size_t n = sizeof bytes;
-    int rc = l->store->methods->peek(l->store, &key, bytes, &n);
+    int fd, rc = l->store->methods->peek(l->store, &key, bytes, &n);
 
-    if (rc == FLO_OK &&
-        (n != sizeof bytes || ltx_decode_head(bytes, head) != FLO_OK || !is_named(head, f))) {
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    rc = age_peek(bytes, n, &note);
+    *head = (struct line_head){
+        .content = rc == FLO_OK ? load_u64(note.bytes + LTX_HEADER) : 0,
+        .has_other_recipients = strcmp(rc == FLO_OK ? note.to.text : "", l->store->recipients.text) != 0};
+    /* age itself has encrypted it. The archiver can never read that, so it sends the state again. */
+    if (rc == FLO_NOTFOUND && !l->store->is_writer) {
+        if ((rc = line_get(l, f, &head->ltx, &fd)) == FLO_OK) {
+            close(fd);
+        }
+        return rc;
+    }
+    if (n < LTX_HEADER || ltx_decode_head(rc == FLO_OK ? note.bytes : bytes, &head->ltx) != FLO_OK ||
+        !is_named(&head->ltx, f)) {
         return line_blame(l, f);
+    }
+    return FLO_OK;
+}
+
+int line_peek(const struct line *l, const struct line_file *f, struct ltx_head *head)
+{
+    struct line_head found;
+    int rc = line_inspect(l, f, &found);
+
+    if (rc == FLO_OK) {
+        *head = found.ltx;
+    }
+    return rc;
+}
+
+/* If the file is encrypted, a temporary one takes its place. After an error *fd is closed. */
+static int decrypt(const struct line *l, const struct line_file *f, int *fd)
+{
+    struct store *s = l->store;
+    char bytes[AGE_PEEK_BYTES], path[STORE_PATH_BYTES];
+    ssize_t n = pread(*fd, bytes, sizeof bytes, 0);
+    struct age_note note;
+    int plain, rc, peeked = age_peek(bytes, n > 0 ? (size_t)n : 0, &note);
+
+    if (peeked == FLO_PROTOCOL) {
+        return FLO_OK;
+    }
+    plain = open_temporary(s->temporary);
+    rc = plain >= 0 ? age_decrypt(*fd, plain, s->identities) : FLO_IO;
+    if (rc == FLO_IDENTITY) {
+        fail_with(s->why, rc, "%s: %.400s is encrypted%s%s; name the file with its private key with --identity",
+                  s->identities != nullptr && s->identities->n > 0 ? "wrong key" : "a key is needed",
+                  line_describe(l, f, path), peeked == FLO_OK ? " to" : "", peeked == FLO_OK ? note.to.text : "");
+    } else if (rc != FLO_OK) {
+        rc = rc == FLO_CORRUPT ? line_blame(l, f) : fail_at(s->why, s->temporary);
+    }
+    close(*fd);
+    *fd = plain;
+    if (rc != FLO_OK && plain >= 0) {
+        close(plain);
     }
     return rc;
 }
@@ -232,19 +289,44 @@ int line_get(const struct line *l, const struct line_file *f, struct ltx_head *h
     struct store_key key = key_of(l, f);
     int rc = l->store->methods->get(l->store, &key, fd);
 
-    if (rc == FLO_OK && (ltx_read_head(*fd, head) != FLO_OK || !is_named(head, f))) {
+    if (rc != FLO_OK || (rc = decrypt(l, f, fd)) != FLO_OK) {
+        return rc;
+    }
+    if (ltx_read_head(*fd, head) != FLO_OK || !is_named(head, f)) {
         close(*fd);
         return line_blame(l, f);
     }
-    return rc;
+    return FLO_OK;
 }
 
-int line_put(const struct line *l, enum level level, const struct ltx_head *head, int fd)
+int line_put(const struct line *l, enum level level, const struct ltx_head *head, uint64_t content, int fd)
 {
+    static_assert(AGE_NOTE_BYTES == LTX_HEADER + sizeof content);
     struct store_key key = key_of(l, &(struct line_file){.level = level, .first = head->first_txid,
                                                          .last = head->last.position.txid});
+    struct store *s = l->store;
+    struct age_note note = {.to = s->recipients};
+    struct statvfs v;
+    int sealed, rc;
 
-    return l->store->methods->put(l->store, &key, fd, head->last.time_us);
+    if (note.to.n == 0) {
+        return s->methods->put(s, &key, fd, head->last.time_us);
+    }
+    if (statvfs(s->temporary, &v) == 0 &&
+        (uint64_t)v.f_bavail * v.f_frsize < s->min_free_bytes + (uint64_t)lseek(fd, 0, SEEK_END)) {
+        return fail_with(s->why, FLO_FULL, "this node's disk has no room to encrypt the upload: free some space");
+    }
+    store_u64(note.bytes + LTX_HEADER, content);
+    sealed = open_temporary(s->temporary);
+    if (sealed < 0 || read_at(fd, note.bytes, LTX_HEADER, 0) != FLO_OK || age_encrypt(fd, sealed, &note) != FLO_OK) {
+        rc = fail_at(s->why, s->temporary);
+    } else {
+        rc = s->methods->put(s, &key, sealed, head->last.time_us);
+    }
+    if (sealed >= 0) {
+        close(sealed);
+    }
+    return rc;
 }
 
 /* ---- Its beginning and its end ------------------------------------------------------------- */

@@ -18,7 +18,10 @@
  *   name      its label (label.h)
  *   dropped   a text file with the time at which the database was dropped
  *
- * Errors are those of store.h, and FLO_CORRUPT for a damaged file. */
+ * If the store has recipients, each LTX file is encrypted (age.h) and keeps its name. Its note has the LTX header
+ * and the content, so that all but line_get work without a private key.
+ *
+ * Errors are those of store.h, FLO_CORRUPT for a damaged file, and FLO_IDENTITY if no private key fits. */
 #ifndef FLOTILLA_ARCHIVE_LINE_H
 #define FLOTILLA_ARCHIVE_LINE_H
 
@@ -58,6 +61,14 @@ struct line_file
     bool is_foreign; /* as in its store_key */
 };
 
+/* What is known of a file without reading it. */
+struct line_head
+{
+    struct ltx_head ltx;
+    uint64_t content; /* the checksum afterwards without the header's counters (history/draft.h); 0: not known */
+    bool has_other_recipients; /* than the store; a file in clear has none */
+};
+
 /* Zeroed, it is empty. */
 struct line_files
 {
@@ -93,10 +104,11 @@ void line_files_close(struct line_files *files);
 /* A file's header, which has to agree with its name; and all of it, in a descriptor of the
  * caller's. */
 int line_peek(const struct line *l, const struct line_file *f, struct ltx_head *head);
+int line_inspect(const struct line *l, const struct line_file *f, struct line_head *head);
 int line_get(const struct line *l, const struct line_file *f, struct ltx_head *head, int *fd);
 
 /* The LTX file in fd, which has this header. */
-int line_put(const struct line *l, enum level level, const struct ltx_head *head, int fd);
+int line_put(const struct line *l, enum level level, const struct ltx_head *head, uint64_t content, int fd);
 
 /* The file's place, for messages; and FLO_CORRUPT, with a why that names it. */
 const char *line_describe(const struct line *l, const struct line_file *f,

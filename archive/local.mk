@@ -2,10 +2,11 @@
 
 noinst_LIBRARIES += archive/libstore.a
 archive_libstore_a_SOURCES = \
+    archive/age.c archive/age.h archive/age_keys.c archive/age_keys.h \
     archive/system_ca.c archive/system_ca.h \
     archive/choice.c archive/choice.h \
     archive/feed.c archive/feed.h archive/feed_impl.h archive/feed_line.c archive/feed_look.c \
-    archive/environment.h archive/keys.c \
+    archive/environment.h archive/keys.c archive/keys_command.c \
     archive/label.c archive/label.h \
     archive/line.c archive/line.h \
     archive/probe.c archive/probe.h \
@@ -18,7 +19,7 @@ archive_libstore_a_SOURCES = \
     archive/store.h archive/store_directory.c archive/store_s3.c \
     archive/url.c archive/url.h
 
-# The daemon takes only url.o from the archive's library, and so needs neither libcurl nor expat.
+# The daemon takes only url.o and age_keys.o from the archive's library, and so needs neither libcurl nor expat.
 HISTORY_LIBS = archive/libstore.a history/libtrack.a
 ARCHIVE_LIBS = $(HISTORY_LIBS) $(CURL_LIBS) $(EXPAT_LIBS) $(GNUTLS_LIBS) $(JANSSON_LIBS)
 

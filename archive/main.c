@@ -1,6 +1,6 @@
 /* flotilla-archiver: sends a node's history to the archive. The leader's flotillad starts it:
  *
- *   flotilla-archiver DIRECTORY URL KEYS-FILE CLUSTER-NAME NUMBER… TERMS    see enum argument
+ *   flotilla-archiver DIRECTORY URL KEYS-FILE KEYS-COMMAND RECIPIENTS CLUSTER-NAME NUMBER… TERMS    see enum argument
  *
  * Its standard input is a socket, on which both say lines. UPTIME is that of core/clock.h.
  *
@@ -22,7 +22,7 @@
  *
  * The other voters start it under another name, and get one line, "error" (probe.h):
  *
- *   flotilla-probe DIRECTORY URL KEYS-FILE NODE CLUSTER-ID PARENT-PID
+ *   flotilla-probe DIRECTORY URL KEYS-FILE KEYS-COMMAND RECIPIENTS NODE CLUSTER-ID PARENT-PID
  *
  * As flotilla-trial, it tries a bucket that is not the archive yet. The line is then "refused TEXT" if the
  * bucket can never be one, "versioned" if it keeps what is deleted, or else "error".
@@ -54,6 +54,8 @@ enum argument {
     DIRECTORY = 1,
     URL,
     KEYS_FILE,
+    KEYS_COMMAND,
+    RECIPIENTS,
     CLUSTER_NAME,
     CLUSTER_ID,
     WAS_REACHED, /* so its folder must be there */
@@ -174,7 +176,10 @@ static void take_terms(char *text)
     open_store(&store);
     store.temporary = is_trial ? all.dir : all.temporary; /* a node without a history lacks that folder */
     if (!is_trial) {
-        say("error", probe_store(&store, all.writer.cluster, node) == FLO_OK ? "" : store.why);
+        bool ok = probe_store(&store, all.writer.cluster, node) == FLO_OK &&
+                  (all.has_choice || all.writer.cluster == 0 || probe_is_in_clear(&store, all.writer.cluster, true) == FLO_OK);
+
+        say("error", ok ? "" : store.why);
     } else if (probe_finds_lock(&store)) {
         say("refused", store.why);
     } else {
@@ -190,7 +195,8 @@ int main(int argc, char **argv)
     pid_t parent = (pid_t)strtol(argv[argc - 1], NULL, 10);
     char why[MOMENT_WHY_BYTES];
 
-    if (argc != (probes || surveys ? PROBE_ARGUMENTS : ARGUMENTS) || archive_url_parse(argv[URL], &all.url) != NULL) {
+    if (argc != (probes || surveys ? PROBE_ARGUMENTS : ARGUMENTS) || archive_url_parse(argv[URL], &all.url) != NULL ||
+        age_recipients_parse(argv[RECIPIENTS], &all.recipients) != NULL) {
         fputs("flotilla-archiver must be started by a flotillad of the same release; after an "
               "upgrade, restart the daemon\n",
               stderr);
@@ -208,7 +214,9 @@ int main(int argc, char **argv)
     if (all.wake_fd < 0 || sodium_init() < 0 || curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK) {
         die("flotilla-archiver cannot initialise its libraries");
     }
-    if (all.url.is_s3 && archive_keys_read(&all.keys, argv[KEYS_FILE], why) != FLO_OK) {
+    all.has_choice = argv[RECIPIENTS][0] != '\0';
+    snprintf(all.keys.command, sizeof all.keys.command, "%s", argv[KEYS_COMMAND]);
+    if (all.url.is_s3 && all.keys.command[0] == '\0' && archive_keys_read(&all.keys, argv[KEYS_FILE], why) != FLO_OK) {
         die(why);
     }
     act_as_owner(parent);

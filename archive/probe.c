@@ -62,6 +62,39 @@ int probe_store(struct store *s, uint64_t cluster, const char *node)
     return write_and_remove(s, &key);
 }
 
+static void skip_label(void *, const char *, const struct label *)
+{
+}
+
+static int count_line(void *n, const char *, struct line_id)
+{
+    ++*(unsigned *)n;
+    return FLO_OK;
+}
+
+int probe_is_in_clear(struct store *s, uint64_t cluster, bool was_reached)
+{
+    struct roster_names names;
+    struct roster roster = {};
+    unsigned n_unlisted = 0; /* ffbe68a wrote no roster */
+    int rc = rosters_list(s, &names);
+    struct roster_name own = rosters_find(&names, cluster);
+
+    if (rc == FLO_OK && own.generation > 0) {
+        rc = roster_read(s, own, &roster, skip_label, nullptr);
+    } else if (rc == FLO_OK && names.n == 0) {
+        rc = lines_list(s, count_line, &n_unlisted);
+    }
+    if (rc != FLO_OK && rc != FLO_CORRUPT) {
+        return rc;
+    }
+    if (roster.is_encrypted || (own.generation == 0 && n_unlisted == 0 && !was_reached)) {
+        return fail_with(s->why, FLO_INVALID, "it is %s, and this node has no archive_recipients: " AGE_CHOOSE,
+                         roster.is_encrypted ? "encrypted" : "new");
+    }
+    return FLO_OK;
+}
+
 bool probe_finds_lock(struct store *s)
 {
     struct store_key key = {.line = ROSTER_FOLDER, .level = LEVEL_NONE};

@@ -443,11 +443,19 @@ int retrieve(const struct inventory *inv, struct aim aim, struct draft *d)
 
 bool inventory_content(const struct inventory *inv, uint64_t *content)
 {
+    const struct line_files *files = inv->slices.n > 0 ? &inv->slices : &inv->copies;
+    struct line_head head;
     struct draft d;
-    bool ok = draft_open(&d, inv->line.store->temporary) == FLO_OK &&
-              retrieve(inv, (struct aim){0, UINT64_MAX, INT64_MAX}, &d) == FLO_OK && d.n_pages > 0 &&
-              draft_checksum_with(&d, NULL, content) == FLO_OK;
+    bool ok;
 
+    if (files->n > 0 && line_inspect(&inv->line, &files->of[files->n - 1], &head) == FLO_OK && head.content != 0 &&
+        head.ltx.last.position.txid == inv->label.txid) {
+        *content = head.content;
+        return true;
+    }
+    ok = draft_open(&d, inv->line.store->temporary) == FLO_OK &&
+         retrieve(inv, (struct aim){0, UINT64_MAX, INT64_MAX}, &d) == FLO_OK && d.n_pages > 0 &&
+         draft_checksum_with(&d, NULL, content) == FLO_OK;
     draft_close(&d);
     return ok;
 }

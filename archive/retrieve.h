@@ -66,7 +66,8 @@ int inventory_neighbours(const struct inventory *inv, struct aim aim, struct nei
  * offers the nearest moments. */
 int retrieve(const struct inventory *inv, struct aim aim, struct draft *d);
 
-/* Builds the last state, for its checksum without the header's counters. False: that has failed. */
+/* The last state's checksum without the header's counters. That state is built unless its file's note has it.
+ * False: that has failed. */
 bool inventory_content(const struct inventory *inv, uint64_t *content);
 
 /* Read every file, and build each moment with the draft. FLO_OK even if some are damaged or missing:

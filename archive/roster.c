@@ -127,14 +127,15 @@ bool roster_print(FILE *f, const struct roster *r)
     for (unsigned i = 0; i < r->n_seen; i++) {
         ok = ok && json_array_append_new(seen, json_sprintf("%016" PRIx64, r->seen[i])) == 0;
     }
-    return record_print(f, json_pack(ROSTER_FIELDS ", s:[I, I, I], s:I}",
+    return record_print(f, json_pack(ROSTER_FIELDS ", s:[I, I, I], s:I, s:b}",
                                      "serial", (json_int_t)r->serial, "name", r->name,
                                      "complete", r->is_complete, "lines", (json_int_t)r->n_lines,
                                      "keep_us", (json_int_t)r->keep_us,
                                      "expired_life", (json_int_t)r->expired_life, "expired_us",
                                      (json_int_t)r->expired_us, "seen", seen,
                                      "aging", (json_int_t)r->aging.now_us, (json_int_t)r->aging.lag_us,
-                                     (json_int_t)r->aging.waited_us, "until_us", (json_int_t)r->until_us)) &&
+                                     (json_int_t)r->aging.waited_us, "until_us", (json_int_t)r->until_us,
+                                     "encrypted", r->is_encrypted)) &&
            ok;
 }
 
@@ -143,17 +144,19 @@ bool roster_parse(const char *record, struct roster *out)
     json_t *v = record_parse(record), *seen;
     json_int_t serial, n_lines, keep_us, life, time_us, aging[3] = {0}, until_us = 0;
     const char *name;
-    int is_complete;
-    bool ok = json_unpack(v, ROSTER_FIELDS ", s?[I, I, I], s?I}",
+    int is_complete, is_encrypted = false;
+    bool ok = json_unpack(v, ROSTER_FIELDS ", s?[I, I, I], s?I, s?b}",
                           "serial", &serial, "name", &name, "complete",
                           &is_complete, "lines", &n_lines, "keep_us", &keep_us, "expired_life",
                           &life, "expired_us", &time_us, "seen", &seen,
-                          "aging", &aging[0], &aging[1], &aging[2], "until_us", &until_us) == 0 &&
+                          "aging", &aging[0], &aging[1], &aging[2], "until_us", &until_us,
+                          "encrypted", &is_encrypted) == 0 &&
               keep_us >= 0 && is_time(until_us) && is_time(aging[0]) && is_time(aging[1]) && is_time(aging[2]);
 
     if (ok) {
         *out = (struct roster){.serial = (uint64_t)serial,
                                .is_complete = is_complete,
+                               .is_encrypted = is_encrypted,
                                .n_lines = (uint64_t)n_lines,
                                .keep_us = keep_us,
                                .until_us = until_us,

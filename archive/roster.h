@@ -33,6 +33,7 @@ struct roster
     uint64_t serial;  /* rises with each write */
     char name[64];    /* the cluster's, as far as it is ASCII */
     bool is_complete; /* each database of the cluster has a line */
+    bool is_encrypted; /* its writer had recipients */
     uint64_t n_lines;
     int64_t keep_us;
     int64_t until_us; /* a cluster that still sends replaces the roster before this time; 0: not known */

@@ -328,13 +328,20 @@ static int transfer(struct store *s, struct s3_request *r, const char *url,
 static int try_once(struct store *s, struct s3_request *r, const struct checksums *sums,
                     enum s3_failure *failure)
 {
-    char *url = url_of(s, r);
     struct curl_slist *headers = NULL;
+    char *url;
     int rc;
 
     *failure = S3_FINAL;
     r->status = 0;
     r->body.len = 0;
+    if (s->keys->command[0] != '\0') {
+        if ((rc = archive_keys_renew(s->keys, &s->renewed, s->why)) != FLO_OK) {
+            return rc;
+        }
+        s->keys = &s->renewed;
+    }
+    url = url_of(s, r);
     if (s->curl == NULL) {
         s->curl = curl_easy_init();
     }

@@ -12,7 +12,7 @@
  *
  *   FLO_NOTFOUND       the archive is there, and has no such file
  *   FLO_CORRUPT        the file is there, but its storage class keeps it from being read
- *   FLO_IDENTITY       the keys are refused
+ *   FLO_IDENTITY       the keys are refused, or their command has failed
  *   FLO_IO, FLO_FULL   anything else, such as a missing bucket or archive folder */
 #ifndef FLOTILLA_ARCHIVE_STORE_H
 #define FLOTILLA_ARCHIVE_STORE_H
@@ -20,6 +20,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "archive/age_keys.h"
 #include "archive/url.h"
 #include "core/moment.h"
 
@@ -39,6 +40,7 @@ struct archive_keys
 {
     char id[256], secret[256], token[12 * 1024 + 1];
     const char *malformed; /* after an error: the name of the key that caused it, or NULL */
+    char command[512];     /* unless it is empty, each request asks archive_keys_renew instead */
 };
 
 /* From the lines NAME=VALUE of a file. If file is "": from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY
@@ -49,6 +51,16 @@ int archive_keys_read(struct archive_keys *k, const char *file, char *why);
 /* The text of a file that the user has named. Takes the first of these that has keys: the profile
  * AWS_PROFILE, the lines above all profiles, [default], the first profile. */
 int archive_keys_parse(struct archive_keys *k, const char *text);
+
+/* False: one is malformed or missing. */
+bool archive_keys_set(struct archive_keys *k, const char *id, const char *secret, const char *token);
+
+/* The keys that k's command prints; a process has only one. It runs again before they expire, and if that fails,
+ * they are used to their end. Blocks for a limited time. Thread-safe. FLO_IDENTITY, with why. */
+int archive_keys_renew(const struct archive_keys *k, struct archive_keys *out, char *why);
+
+/* What such a command has printed. *expires_us is INT64_MAX for keys that last. */
+int archive_keys_parse_json(struct archive_keys *k, const char *text, size_t n, int64_t *expires_us, char *why);
 
 struct store;
 typedef int store_found(void *data, const char *name, uint64_t bytes);
@@ -89,7 +101,11 @@ struct store
     const struct store_methods *methods;
     struct archive_url url;
     const struct archive_keys *keys; /* borrowed */
+    struct archive_keys renewed;     /* `keys` points here once their command has run */
     const char *temporary;           /* a folder; borrowed */
+    uint64_t min_free_bytes;         /* that encrypting leaves free there */
+    struct age_recipients recipients;        /* of the LTX files that it writes; none: they are in clear */
+    const struct age_identities *identities; /* borrowed; may be nullptr */
     bool is_writer; /* it removes abandoned partial files, and retries only briefly */
     bool has_versions; /* an answer of the bucket has named a version of a file */
     void *curl;

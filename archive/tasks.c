@@ -67,6 +67,8 @@ void open_store(struct store *s)
 {
     store_init(s, &all.url, &all.keys, all.temporary);
     s->is_writer = true;
+    s->recipients = all.recipients;
+    s->min_free_bytes = all.min_free_bytes;
 }
 
 /* Moments before this time have expired. */

@@ -57,6 +57,8 @@ extern struct tasks
     char temporary[TRACK_PATH_BYTES];
     struct archive_url url;
     struct archive_keys keys;
+    struct age_recipients recipients;
+    bool has_choice; /* of recipients, or of none */
     struct roster_name writer;
     int64_t keep_us, interval_us;
     uint64_t min_free_bytes;

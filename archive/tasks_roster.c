@@ -6,6 +6,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "archive/probe.h"
 #include "archive/retrieve.h"
 #include "archive/tasks.h"
 #include "core/clock.h"
@@ -277,6 +278,7 @@ void tasks_open_archive(const char *cluster_name, bool may_make)
     open_store(&store);
     pthread_mutex_lock(&all.lock);
     if (store.methods->prepare(&store, may_make) != FLO_OK ||
+        (!all.has_choice && probe_is_in_clear(&store, all.writer.cluster, !may_make) != FLO_OK) ||
         rosters_list(&store, &names) != FLO_OK || lines_list(&store, found_folder, NULL) != FLO_OK) {
         die(store.why);
     }
@@ -295,6 +297,7 @@ void tasks_open_archive(const char *cluster_name, bool may_make)
         say("lost", "this cluster");
     }
     all.roster.keep_us = all.keep_us;
+    all.roster.is_encrypted = all.recipients.n > 0;
     snprintf(all.roster.name, sizeof all.roster.name, "%s", cluster_name);
     for (char *c = all.roster.name; *c != '\0'; c++) {
         if ((unsigned char)*c > '~') {

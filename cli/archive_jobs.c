@@ -37,6 +37,7 @@ static void *work(void *arg)
     struct store s;
 
     store_init(&s, &p->reader->store.url, &p->reader->keys, p->reader->store.temporary);
+    s.identities = &p->reader->identities;
     pthread_mutex_lock(&p->lock);
     while (p->n_begun < p->jobs->n) {
         size_t i = p->n_begun;

@@ -4,12 +4,14 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <jansson.h>
+#include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "cli/files.h"
 #include "cli/own_node.h"
+#include "cli/own_sqlite.h"
 #include "core/clock.h"
 
 #define CLUSTERS_ROOM ((size_t)2 * CLUSTERS_MAX) /* some may have lost their rosters */
@@ -312,6 +314,21 @@ static const char *setting_of(const struct fetch *f, const char *name)
     return json_text(json_array_get(settings, i), "value", "");
 }
 
+/* A node's answer says only that it has a command. What is run comes from a file. */
+static int read_node_keys(struct archive_reader *r, const struct args *a, const struct fetch *f)
+{
+    struct archive_keys *k = &r->keys;
+
+    if (setting_of(f, "archive_keys_command")[0] == '\0') {
+        return archive_keys_read(k, setting_of(f, "archive_keys"), r->store.why);
+    }
+    if (!own_settings_command(a, "archive_keys_command", k->command, sizeof k->command)) {
+        return fail_with(r->store.why, FLO_INVALID, "the node's archive_keys_command is run only from a settings file "
+                         "that no other user can change: run this as its owner on that node, or use --archive-keys");
+    }
+    return archive_keys_renew(k, &r->store.renewed, r->store.why);
+}
+
 /* From the archive_keys of this machine's node, if its archive is in the same bucket. A user who cannot read
  * that file may have other keys. */
 static int read_default_keys(struct archive_reader *r, const struct args *a)
@@ -332,13 +349,27 @@ static int read_default_keys(struct archive_reader *r, const struct args *a)
         fetch_all(&f, own == 0 || t.id[i] == own ? 1 : 0);
         if (archive_url_parse(setting_of(&f, "archive"), &u) == NULL && strcmp(u.bucket, r->store.url.bucket) == 0 &&
             strcmp(u.endpoint, r->store.url.endpoint) == 0) {
-            rc = archive_keys_read(&r->keys, setting_of(&f, "archive_keys"), r->store.why);
+            rc = read_node_keys(r, a, &f);
         }
         fetch_close(&f);
     }
     cli_quiet = false;
     targets_close(&t);
     return rc == FLO_OK ? rc : archive_keys_read(&r->keys, "", r->store.why[0] != '\0' ? why : r->store.why);
+}
+
+static int read_identities(struct archive_reader *r, const struct args *a)
+{
+    int rc = sodium_init() < 0 ? fail_with(r->store.why, FLO_IO, "libsodium cannot be initialised") : FLO_OK;
+
+    if (a->n_identities > ARG_IDENTITIES_MAX) {
+        return fail_with(r->store.why, FLO_INVALID, "--identity may be given at most %d times", ARG_IDENTITIES_MAX);
+    }
+    for (unsigned i = 0; i < a->n_identities && rc == FLO_OK; i++) {
+        rc = age_identities_read(&r->identities, a->identities[i], r->store.why);
+    }
+    r->store.identities = &r->identities;
+    return rc;
 }
 
 int archive_reader_open(struct archive_reader *r, const char *url, const struct args *a)
@@ -352,7 +383,7 @@ int archive_reader_open(struct archive_reader *r, const char *url, const struct 
                                  .clusters = must(calloc(CLUSTERS_ROOM, sizeof *r->clusters))};
     json_object_seed(0); /* before there are threads */
     store_init(&r->store, &parsed, &r->keys, file_temporary_folder());
-    if (wrong != NULL ||
+    if (wrong != NULL || read_identities(r, a) != FLO_OK ||
         (parsed.is_s3 && (a->archive_keys != NULL ? archive_keys_read(&r->keys, a->archive_keys, r->store.why)
                                                   : read_default_keys(r, a)) != FLO_OK)) {
         complain("%s", wrong != NULL ? wrong : r->store.why);

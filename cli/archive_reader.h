@@ -10,6 +10,7 @@ struct archive_reader
 {
     const char *url;
     struct archive_keys keys;
+    struct age_identities identities;
     struct store store;
     struct archived_cluster *clusters; /* owned */
     size_t n_clusters;

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "archive/age_keys.h"
 #include "cli/leader.h"
 #include "cli/login.h"
 #include "cli/roster.h"
@@ -426,8 +427,15 @@ int cmd_config(int argc, char **argv)
     bool changes = words == ARG_TWO_WORDS || strcmp(verb, "unset") == 0;
     int skip = changes || strcmp(verb, "list") == 0;
     struct args a;
-    int rc = args_parse(&a, argc - skip, argv + skip, ARG_WHERE | ARG_TIMEOUT | ARG_OUTPUT |
-                        (changes ? words | ARG_YES : ARG_MAY_WORD), "config", usage);
+    int rc;
 
+    for (int i = 1; i < argc; i++) { /* before it is quoted in a complaint, or sent to a node */
+        if (age_has_private_key(argv[i])) {
+            complain(AGE_IS_PRIVATE);
+            return CLI_USAGE;
+        }
+    }
+    rc = args_parse(&a, argc - skip, argv + skip, ARG_WHERE | ARG_TIMEOUT | ARG_OUTPUT |
+                    (changes ? words | ARG_YES : ARG_MAY_WORD), "config", usage);
     return rc != -1 ? rc : run(&a, changes);
 }

@@ -17,7 +17,7 @@ static const char usage[] =
     "usage: flotilla history [DB [--at MOMENT] [--count N] [--table NAME]]\n"
     "                        [--dir D | --nodes …]\n"
     "       flotilla history [DB] [--from URL] [--verify] [--archive-keys FILE]\n"
-    "                        [--cluster ID]\n"
+    "                        [--identity FILE] [--cluster ID]\n"
     "       each with [--timeout S] [-o table|json]\n"
     "\n"
     "Show how far back you can go, on each node or in an archive. With DB, its last\n"
@@ -36,11 +36,12 @@ static const char usage[] =
     "  --verify           read every file of the archive, and build every moment.\n"
     "                     Without --from it is the one that the nodes send to\n"
     "  --cluster ID       with --from or --verify: only this cluster's databases\n"
+    "  --identity FILE    age's private keys, to verify an encrypted archive\n"
     "  --archive-keys F   the keys for S3; else the node's archive_keys, or\n"
     "                     AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY\n"
     "  -o, --output F     table (default) or json\n"
     "\n"
-    "Exit code 0; 1 if there is no such history, or a file is damaged or missing;\n"
+    "Exit code 0; 1 if a history, a file or a key is missing, or a file is damaged;\n"
     "3 if no node answers, or the archive does not; 4 if --table ran out of time.\n";
 
 static bool has_text(json_t *v, const char *path)

@@ -27,8 +27,8 @@ static char *find_settings(const struct args *a)
     return format("%s", own_node_config() != NULL ? own_node_config() : SETTINGS_DIR "/" SETTINGS_FILE);
 }
 
-/* False if it names no SQLite that may be used. Its other faults are reported where the nodes are looked up. */
-static bool read_settings(config_t *c, const char *file)
+/* False if it cannot be read. Its faults are reported where the nodes are looked up. */
+static bool parse_settings(config_t *c, const char *file, bool *is_trusted)
 {
     int fd = open(file, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
     char error[TEXTFILE_ERROR_BYTES], *opened, *text;
@@ -39,17 +39,43 @@ static bool read_settings(config_t *c, const char *file)
     }
     opened = format("/proc/self/fd/%d", fd);
     text = textfile_read(opened, true, error);
-    is_usable = text != NULL && own_node_parse(c, text) &&
-                (config_lookup(c, "sqlite_library") != NULL || config_lookup(c, "sqlite_extensions") != NULL);
-    if (is_usable && !trusted_with_code(fd)) {
-        complain("note: another user can change %s, so the SQLite that it names is not loaded; if you trust those "
-                 "files, set " LIBRARY_VARIABLE " and " LIBRARY_EXTENSIONS_VARIABLE, file);
-        is_usable = false;
-    }
+    is_usable = text != NULL && own_node_parse(c, text);
+    *is_trusted = trusted_with_code(fd);
     close(fd);
     free(opened);
     free(text);
     return is_usable;
+}
+
+/* False if it names no SQLite that may be used. */
+static bool read_settings(config_t *c, const char *file)
+{
+    bool is_trusted = false;
+    bool names_one = parse_settings(c, file, &is_trusted) &&
+                     (config_lookup(c, "sqlite_library") != NULL || config_lookup(c, "sqlite_extensions") != NULL);
+
+    if (names_one && !is_trusted) {
+        complain("note: another user can change %s, so the SQLite that it names is not loaded; if you trust those "
+                 "files, set " LIBRARY_VARIABLE " and " LIBRARY_EXTENSIONS_VARIABLE, file);
+    }
+    return names_one && is_trusted;
+}
+
+bool own_settings_command(const struct args *a, const char *key, char *out, size_t size)
+{
+    char *file = find_settings(a);
+    const char *command = "";
+    bool is_trusted = false;
+    config_t c;
+
+    config_init(&c);
+    if (parse_settings(&c, file, &is_trusted) && is_trusted) {
+        (void)config_lookup_string(&c, key, &command);
+    }
+    snprintf(out, size, "%s", command);
+    config_destroy(&c);
+    free(file);
+    return out[0] != '\0';
 }
 
 bool own_sqlite_choose(const struct args *a)

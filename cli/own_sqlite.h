@@ -11,4 +11,7 @@ extern char **own_sqlite_argv;
  * complaint. */
 bool own_sqlite_choose(const struct args *a);
 
+/* A command that this machine's settings file names. False: it names none, or another user can change it. */
+bool own_settings_command(const struct args *a, const char *key, char *out, size_t size);
+
 #endif

@@ -56,7 +56,8 @@ static bool report_line(const struct survivor *s, char *text, const char *from, 
 static FILE *start_survey(struct settings *set, uint64_t cluster)
 {
     char program[PATH_MAX], id[24], pid[24], name[] = "flotilla-survey";
-    char *argv[] = {name, set->dir, set->archive, set->archive_keys, name, id, pid, nullptr};
+    char *argv[] = {name, set->dir, set->archive, set->archive_keys, set->archive_keys_command,
+                    set->archive_recipients, name, id, pid, nullptr};
     posix_spawn_file_actions_t actions;
     int fds[2];
 
@@ -78,7 +79,7 @@ static FILE *start_survey(struct settings *set, uint64_t cluster)
 const char *survivor_survey(const struct survivor *s, FILE *out)
 {
     struct settings *set = &s->node->settings;
-    char url[SHELL_BYTES(sizeof set->archive)], keys[SHELL_BYTES(sizeof set->archive_keys)], from[2 * sizeof url + 32];
+    char url[SHELL_BYTES(sizeof set->archive)], keys[SHELL_BYTES(sizeof set->archive_keys)], from[2 * sizeof url + 64];
     char line[LINE_BYTES] = "";
     bool has_url = set->archive[0] != '\0', has_keys = set->archive_keys[0] != '\0', is_ahead = false;
     struct memo memo;
@@ -87,8 +88,9 @@ const char *survivor_survey(const struct survivor *s, FILE *out)
     if (!has_url && (memo.cluster == 0 || set->archive_is_off)) {
         return "";
     }
-    snprintf(from, sizeof from, "--from %s%s%s", has_url ? shell_quote(set->archive, url) : "URL",
-             has_keys ? " --archive-keys " : "", has_keys ? shell_quote(set->archive_keys, keys) : "");
+    snprintf(from, sizeof from, "--from %s%s%s%s", has_url ? shell_quote(set->archive, url) : "URL",
+             has_keys ? " --archive-keys " : "", has_keys ? shell_quote(set->archive_keys, keys) : "",
+             settings_encrypt(set) ? " --identity KEY-FILE" : "");
     FILE *f = has_url ? start_survey(set, memo.cluster) : nullptr;
 
     while (f != nullptr && fgets(line, sizeof line, f) != nullptr && strncmp(line, "line ", 5) == 0 && strchr(line, '/')) {

@@ -20,6 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "archive/age_keys.h"
 #include "archive/url.h"
 #include "core/error.h"
 #include "core/nodefile.h"
@@ -122,6 +123,10 @@ const struct setting settings_table[] = {
      "file:///DIRECTORY or s3://BUCKET/PATH?endpoint=URL: the leader sends all changes there; or off", LIVE},
     {"archive-keys", STRING, TEXT(archive_keys), "", 0, 0,
      "file with AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…; empty: take them from the environment", LIVE | LOCAL},
+    {"archive-keys-command", STRING, TEXT(archive_keys_command), "", 0, 0,
+     "only in the file: a command that prints those keys, like AWS's credential_process", LIVE | LOCAL | IN_FILE},
+    {"archive-recipients", RECIPIENTS, TEXT(archive_recipients), "", 0, 0,
+     "public keys of age (age1…) to encrypt the archive to, separated by commas; or none", LIVE},
     {"archive-keep", SPAN, AT(archive_keep_s), 0, "7d", 1, 36600 * DAY,
      "how far back the archive can restore", LIVE | DELETES},
     {"archive-interval", MS, AT(archive_interval_ms), 0, "2000", 100, 3600000,
@@ -211,6 +216,14 @@ static int read_defaults(struct parse *p)
     return 0;
 }
 
+static int take_outside_file(struct parse *p, size_t i, const char *text, const char *where)
+{
+    if ((settings_table[i].flags & IN_FILE) != 0) {
+        return settings_fail("%s: only this node's flotillad.conf can name a command", where);
+    }
+    return settings_take(p, i, text, where);
+}
+
 static int read_environment(struct parse *p)
 {
     char where[96];
@@ -224,7 +237,7 @@ static int read_environment(struct parse *p)
         snprintf(where, sizeof where, "FLOTILLA_%s", spelled);
         text = getenv(where);
         if (text != NULL) {
-            rc = settings_take(p, i, text, where);
+            rc = take_outside_file(p, i, text, where);
             if (rc != 0) {
                 return rc;
             }
@@ -353,7 +366,7 @@ static int apply_flags(struct parse *p, const char *const values[])
     for (i = 0; i < N_SETTINGS; i++) {
         if (values[i] != NULL) {
             snprintf(where, sizeof where, "--%s", settings_table[i].name);
-            rc = settings_take(p, i, values[i], where);
+            rc = take_outside_file(p, i, values[i], where);
             if (rc != 0) {
                 return rc;
             }
@@ -514,7 +527,15 @@ static int check_archive(const struct settings *s)
     struct archive_url url;
     const char *wrong = s->archive[0] != '\0' ? archive_url_parse(s->archive, &url) : NULL;
 
+    if (s->archive_keys[0] != '\0' && s->archive_keys_command[0] != '\0') {
+        return settings_fail("archive_keys and archive_keys_command are both set: remove one");
+    }
     return wrong != NULL ? settings_fail("archive: %s", wrong) : 0;
+}
+
+bool settings_encrypt(const struct settings *s)
+{
+    return s->archive_recipients[0] != '\0' && strcmp(s->archive_recipients, AGE_NONE) != 0;
 }
 
 int settings_check_shared(struct settings *s)

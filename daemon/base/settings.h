@@ -18,7 +18,7 @@
 #include "daemon/base/log.h"
 
 
-#define N_SETTINGS 45    /* settings.c asserts it */
+#define N_SETTINGS 47    /* settings.c asserts it */
 #define VALUE_BYTES 4096 /* the longest value as text, with its NUL */
 #define SETTINGS_WHY_BYTES 480
 #define ARCHIVE_OFF "off"
@@ -89,6 +89,8 @@ struct settings
     char archive[512];               /* --archive URL; "": none */
     bool archive_is_off;             /* an operator has said that there is to be none */
     char archive_keys[512];          /* a file; "": they are in the environment */
+    char archive_keys_command[512];  /* prints them instead; "" */
+    char archive_recipients[512];    /* archive/age_keys.h; "": nobody has chosen */
     uint32_t archive_keep_s;         /* 7 days */
     uint32_t archive_interval_ms;    /* 2000 */
     char sqlite_library[512];        /* "": the one that the daemon was linked with */
@@ -122,6 +124,12 @@ bool settings_merge(struct settings *s, const char *lines, char why[SETTINGS_WHY
 
 /* Change what can change in a running daemon, and log that, and what needs a restart. */
 void settings_adopt(struct settings *running, const struct settings *wanted);
+
+/* Does it have recipients for the archive's files? */
+bool settings_encrypt(const struct settings *s);
+
+/* False: the change would leave an archive without a choice of recipients, which only one from before may lack. */
+bool settings_may_archive(const struct settings *before, const struct settings *after, char why[SETTINGS_WHY_BYTES]);
 
 /* May the cluster have a setting of this name, which is spelled as in a file? */
 bool settings_is_shared(const char *key, char why[SETTINGS_WHY_BYTES]);

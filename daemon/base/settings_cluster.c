@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "archive/age_keys.h"
 #include "core/dirfile.h"
 #include "core/error.h"
 #include "core/plain_text.h"
@@ -16,10 +17,15 @@ static void take_lines(struct settings *s, const char *lines)
         char key[64], value[SETTING_CHANGE_BYTES];
         bool is_set;
 
+        settings_spell(def->name, false, key, sizeof key);
+        /* A forgotten "none" on one node must not undo the cluster's encryption. */
+        if (def->kind == RECIPIENTS && !settings_encrypt(s) && setting_lines_find(lines, key, value) != NULL &&
+            strcmp(value, AGE_NONE) != 0) {
+            s->given[i] = false;
+        }
         if ((def->flags & LOCAL) != 0 || s->given[i]) {
             continue;
         }
-        settings_spell(def->name, false, key, sizeof key);
         is_set = setting_lines_find(lines, key, value) != NULL && settings_set(s, def, value, SOURCE_CLUSTER) == 0;
         if (!is_set) {
             (void)settings_set(s, def, def->initial, "default");
@@ -68,6 +74,17 @@ bool settings_is_shared(const char *key, char why[SETTINGS_WHY_BYTES])
         return false;
     }
     return true;
+}
+
+bool settings_may_archive(const struct settings *before, const struct settings *after, char why[SETTINGS_WHY_BYTES])
+{
+    bool is_as_before = before->archive_recipients[0] == '\0' && strcmp(before->archive, after->archive) == 0;
+
+    if (after->archive[0] == '\0' || after->archive_recipients[0] != '\0' || is_as_before) {
+        return true;
+    }
+    snprintf(why, SETTINGS_WHY_BYTES, "an archive needs archive_recipients: " AGE_CHOOSE);
+    return false;
 }
 
 bool settings_spell_value(const char *key, const char *value, char out[VALUE_BYTES], char why[SETTINGS_WHY_BYTES])

@@ -71,6 +71,7 @@ void settings_value(const struct settings *s, const struct setting *def, char ou
     switch (def->kind) {
         case STRING:
         case ADDRESS:
+        case RECIPIENTS:
             snprintf(out, size, "%s", (const char *)field);
             break;
         case ARCHIVE:

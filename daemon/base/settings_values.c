@@ -16,6 +16,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "archive/age_keys.h"
 #include "core/error.h"
 #include "core/plain_text.h"
 
@@ -122,6 +123,13 @@ static int set_text(const struct setting *def, void *field, const char *text,
     }
     snprintf(field, def->size, "%s", text);
     return 0;
+}
+
+static int set_recipients(const struct setting *def, void *field, const char *text, const char *where)
+{
+    const char *wrong = age_recipients_parse(text, &(struct age_recipients){});
+
+    return wrong != NULL ? settings_fail("%s: %s: %s", where, def->name, wrong) : set_text(def, field, text, where);
 }
 
 const char *const settings_level_names[4] = {"error", "warn", "info", "debug"};
@@ -286,6 +294,8 @@ int settings_set(struct settings *s, const struct setting *def,
         case ARCHIVE:
             s->archive_is_off = strcmp(text, ARCHIVE_OFF) == 0;
             return set_text(def, field, s->archive_is_off ? "" : text, where);
+        case RECIPIENTS:
+            return set_recipients(def, field, text, where);
         case U32:
         case MS:
         case SPAN:

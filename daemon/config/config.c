@@ -118,6 +118,16 @@ static void describe_loss(const struct node *n, const struct settings *after, ch
     }
 }
 
+/* 0.5.0 ignores the setting. As leader it would take encrypted files for lost, and send them again in clear. */
+static bool all_can_encrypt(const struct node *n, const char *key, const struct settings *after, char *why)
+{
+    if (strcmp(key, "archive_recipients") == 0 && settings_encrypt(after) && leads(n) && !voters_read_joint(n)) {
+        snprintf(why, SETTINGS_WHY_BYTES, "a member may still run 0.5.0, which cannot encrypt: upgrade or remove it first");
+        return false;
+    }
+    return true;
+}
+
 static bool prepare(struct draft_change *d, const struct node *n, const char *key, const char *value, char *why)
 {
     struct settings own = n->config->wanted, bare = {0};
@@ -135,7 +145,8 @@ static bool prepare(struct draft_change *d, const struct node *n, const char *ke
     }
     /* A conflict that this node has already must not block other changes. */
     if (!settings_merge(&bare, d->lines, why) ||
-        (!settings_merge(&own, d->lines, why) && n->config->merge_error[0] == '\0') || !is_plausible(n, &own, why)) {
+        (!settings_merge(&own, d->lines, why) && n->config->merge_error[0] == '\0') || !is_plausible(n, &own, why) ||
+        !settings_may_archive(&n->config->wanted, &own, why) || !all_can_encrypt(n, key, &bare, why)) {
         return false;
     }
     describe_loss(n, &bare, why);

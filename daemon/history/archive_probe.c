@@ -63,7 +63,7 @@ static void start(struct archive_probe *p, char *program)
     char cluster[24], node[24], why[STATUS_ERROR_BYTES];
     bool is_trial = p->url[0] != '\0';
     const char *args[] = {is_trial ? "flotilla-trial" : "flotilla-probe", s->dir, is_trial ? p->url : s->archive,
-                          s->archive_keys, node, cluster, NULL};
+                          s->archive_keys, s->archive_keys_command, s->archive_recipients, node, cluster, NULL};
     int rv;
 
     snprintf(node, sizeof node, "%" PRIu32, s->id);

@@ -9,6 +9,7 @@
 #include <xxhash.h>
 
 #include "core/clock.h"
+#include "core/entry.h"
 #include "core/error.h"
 #include "core/plain_text.h"
 #include "core/sibling.h"
@@ -355,7 +356,8 @@ static void start(struct archiver *a)
                                 s->archive_keep_s, s->archive_interval_ms,
                                 s->min_free_bytes, generation};
     char digits[6][24], terms[TERMS_BYTES], text[STATUS_ERROR_BYTES];
-    const char *args[13] = {NAME, s->dir, s->archive, s->archive_keys, s->cluster, [11] = terms};
+    const char *args[15] = {NAME, s->dir, s->archive, s->archive_keys, s->archive_keys_command, s->archive_recipients,
+                            s->cluster, [13] = terms};
     int rv;
 
     if (generation == 0) {
@@ -364,7 +366,7 @@ static void start(struct archiver *a)
     print_terms(n, terms);
     for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
         snprintf(digits[i], sizeof *digits, "%" PRIu64, numbers[i]);
-        args[5 + i] = digits[i];
+        args[7 + i] = digits[i];
     }
     rv = subprocess_start(&a->child, n->loop, &kind, a->program, args, a);
     a->term = n->view.term;
@@ -433,6 +435,8 @@ static uint64_t settings_hash(const struct archiver *a)
 {
     const struct settings *s = &node_of(a)->settings;
     const uint64_t parts[] = {url_hash(a), XXH3_64bits(s->archive_keys, strlen(s->archive_keys)), s->archive_keep_s,
+                              XXH3_64bits(s->archive_keys_command, strlen(s->archive_keys_command)),
+                              XXH3_64bits(s->archive_recipients, strlen(s->archive_recipients)),
                               s->archive_interval_ms, s->min_free_bytes};
 
     return XXH3_64bits(parts, sizeof parts);
@@ -582,6 +586,17 @@ static void report_absence(const struct archiver *a, struct node_status *s)
     }
 }
 
+/* The cluster's setting is refused beside such a member, but a node's own cannot be. */
+static void report_old_members(const struct node *n, struct node_status *s)
+{
+    for (const struct peer *p = n->peers->list; p < n->peers->list + n->peers->n; p++) {
+        if (n->settings.archive[0] != '\0' && settings_encrypt(&n->settings) && !p->gone && p->format != 0 &&
+            p->format < ENTRY_FORMAT_JOINT) {
+            notice_set(s, NOTICE_ARCHIVE_CLEAR, "a member runs 0.5.0, which sends it in clear while it leads");
+        }
+    }
+}
+
 void archiver_status(const struct archiver *a, struct node_status *all)
 {
     struct archive_status *s = &all->archive;
@@ -596,6 +611,7 @@ void archiver_status(const struct archiver *a, struct node_status *all)
                                  : a->probe.has_result || voters_role(node_of(a), settings->id) != RAFT_VOTER;
     notice_set(all, NOTICE_ARCHIVE_UNWRITABLE, a->probe.error);
     report_absence(a, all);
+    report_old_members(node_of(a), all);
     if (s->is_sender) {
         sender_status(a, s);
     } else if (s->url != NULL && a->unserved_us != 0 && uptime_us() - a->unserved_us > GREETING_US) {

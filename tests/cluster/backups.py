@@ -61,8 +61,23 @@ def metric(node, name):
     return float(re.findall(rf"(?m)^{name} (\S+)$", node.http("/metrics")[1])[0])
 
 
+def make_key(file):
+    """Returns its recipient."""
+    return subprocess.run(["age-keygen", "-o", file], text=True, capture_output=True, check=True).stderr.split()[-1]
+
+
+class EncryptedDirectory(Directory):
+    """flotilla() gives its private key to each command that reads it."""
+
+    def __init__(self, base):
+        super().__init__(base)
+        self.env = {"FLOTILLA_ARCHIVE_RECIPIENTS": make_key(base / "identity"), "TEST_IDENTITY": str(base / "identity")}
+
+
 def flotilla(*words, cwd, env, code=0):
     """Runs the command; code None allows success and refusal. The result's `said` has both streams."""
+    if "TEST_IDENTITY" in env and "--from" in words:
+        words = *words, "--identity", env["TEST_IDENTITY"]
     done = subprocess.run([harness.CLI, *map(str, words)], cwd=cwd, env=harness.child_environment(env),
                           stdin=subprocess.DEVNULL, text=True, capture_output=True,
                           timeout=2 * PATIENCE_S * SLOWNESS)
@@ -123,7 +138,7 @@ class Site(harness.Cluster):
         return super().leader(seconds)
 
     def run(self, *words, node=None, code=0):
-        keys = {name: value for name, value in self.env.items() if name.startswith("AWS_")}
+        keys = {name: value for name, value in self.env.items() if name.startswith(("AWS_", "TEST_"))}
         return flotilla(*words, "--dir", (node or self.leader()).dir, cwd=self.base, env=keys, code=code)
 
     def sql(self, database, sql):

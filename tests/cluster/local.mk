@@ -66,6 +66,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_config.py \
     tests/cluster/test_operators.py \
     tests/cluster/test_archive.py \
+    tests/cluster/test_archive_keys.py \
     tests/cluster/test_drain.py \
     tests/cluster/test_round_trip.py \
     tests/cluster/test_scripts.py \
@@ -191,7 +192,7 @@ check-cluster:
 # What the tests start, besides the product.
 cluster_programs = late/flotillad tests/cluster/next/flotillad tests/cluster/later/flotillad \
     tests/cluster/guest tests/cluster/one_cache tests/cluster/syncspy.so tests/cluster/clockshift.so \
-    tests/cluster/pagesize.so tests/cluster/own_functions.so tests/cluster/unproved.so \
+    tests/cluster/pagesize.so tests/cluster/own_functions.so tests/cluster/unproved.so tests/cluster/age_file \
     tests/cluster/program-shared tests/cluster/program-bundled tests/cluster/program-static
 check_PROGRAMS += $(cluster_programs)
 cluster-programs: $(cluster_programs)
@@ -254,6 +255,8 @@ tests_cluster_own_functions_so_SOURCES = tests/cluster/own_functions.c
 tests_cluster_own_functions_so_CFLAGS = $(WARN_CFLAGS) $(SQLITE_CFLAGS) -fPIC
 tests_cluster_own_functions_so_LDFLAGS = -shared
 tests_cluster_own_functions_so_LDADD =
+
+tests_cluster_age_file_SOURCES = tests/cluster/age_file.c
 
 tests_cluster_unproved_so_SOURCES = tests/cluster/unproved.c
 tests_cluster_unproved_so_CFLAGS = $(WARN_CFLAGS) $(SQLITE_CFLAGS) -fPIC

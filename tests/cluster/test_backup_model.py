@@ -28,7 +28,7 @@ import unittest
 
 import harness
 import suite
-from backups import (DAY, HOUR, LARGE, PATIENCE_S, BackupTest, ask, ask_at, seconds_of, true_time, words_in,
+from backups import (DAY, HOUR, LARGE, PATIENCE_S, BackupTest, EncryptedDirectory, ask, ask_at, seconds_of, true_time, words_in,
                      words_of)
 from harness import wait_for
 from ports import free_base_port
@@ -406,6 +406,7 @@ class Rclone:
 
 
 class TestDirectory(Model, BackupTest):
+    place_type = EncryptedDirectory
     steps = 50
 
 

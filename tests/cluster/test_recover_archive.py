@@ -50,7 +50,7 @@ class SurvivorTest(BackupTest):
         return shown, re.search(r"--recover (\S+)", shown)[1], {words[1][2:]: words for words in commands}
 
     def fetched(self, command):
-        flotilla(*command, "--to", self.base / "out.db", "--yes", cwd=self.base, env={})
+        flotilla(*command, "--to", self.base / "out.db", "--yes", cwd=self.base, env=self.place.env)
         return words_in(self.base / "out.db")
 
     def assert_needs_consent(self, site, token):

@@ -10,6 +10,7 @@ import unittest
 
 import harness
 import suite
+from backups import make_key
 from consumer import events
 from harness import wait_for
 from leases import INSERT, Runners
@@ -293,6 +294,7 @@ class TestScriptsOnTheRelease(ReleasedTest):
 
 
 class TestPastOfTheRelease(ArchiveTest, ReleasedTest):
+    settings = {"FLOTILLA_ARCHIVE_RECIPIENTS": ""}  # the release has no such setting
 
     def test_its_history_and_archive_are_restored_and_continued(self):
         moments = {}
@@ -314,6 +316,24 @@ class TestPastOfTheRelease(ArchiveTest, ReleasedTest):
             self.cluster.wait_converged(name)
             self.assertTrue(backup(self.cluster[1], name)[1] == moments[txid], f"{txid} {source}")
         self.assertFalse(self.place.files(f"{self.database}.db~2", 9), "the archive has started over")
+
+
+class TestEncryptionBesideTheRelease(ArchiveTest, ReleasedTest):
+
+    def test_a_recipient_is_refused_or_warned_of_until_all_can_encrypt(self):
+        def set_it():
+            return new.http(f"/_raft/config?name=archive_recipients&value={recipient}", "POST")
+        recipient, new = make_key(self.cluster.base / "key"), self.cluster[1]
+        self.cluster.env["FLOTILLA_ARCHIVE_RECIPIENTS"] = recipient
+        self.change(new, harness.DAEMON)
+        self.cluster.make_lead(new)
+        wait_for("the refusal", lambda: "0.5.0" in str(set_it()))
+        wait_for("the notice", lambda: "archive_clear" in str(new.http("/status")))
+        for node in self.cluster[2], self.cluster[3]:
+            self.change(node, harness.DAEMON)
+        self.cluster.make_lead(new)
+        wait_for("the change", lambda: set_it()[0] == 200)
+        self.assertNotIn("archive_clear", str(new.http("/status")))
 
 
 class TestFoldersOfTheRelease(ArchiveTest, ReleasedTest):

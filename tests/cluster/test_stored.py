@@ -30,7 +30,7 @@ class Stored:
         self.words = self.facts["words"]
         self.has_archive = bool(self.facts["moments"])
         if self.has_archive:
-            site.env["FLOTILLA_ARCHIVE"] = site.url
+            site.env.update(FLOTILLA_ARCHIVE=site.url, FLOTILLA_ARCHIVE_RECIPIENTS="")  # as before the upgrade
         # Node 3 of a killed cluster needs a snapshot, which leaves a gap in its history.
         self.is_killed = self.fixture.endswith("killed")
         self.historians = [site[1], site[2]] if self.is_killed else list(site)

@@ -3,6 +3,7 @@
 # Without libFuzzer: each target runs the files of its corpus.
 FUZZ_TARGETS = \
     tests/fuzz/fuzz_access \
+    tests/fuzz/fuzz_age \
     tests/fuzz/fuzz_csv \
     tests/fuzz/fuzz_cursor \
     tests/fuzz/fuzz_differ \
@@ -38,6 +39,7 @@ FUZZ_PROMPT = cli/text.c cli/sql/cell.c cli/sql/csv.c cli/sql/file.c cli/sql/loa
     cli/sql/text.c
 FUZZ_UNDO = cli/fetch.c cli/changes/show.c $(undo_sources)
 tests_fuzz_fuzz_access_SOURCES = tests/fuzz/fuzz_access.c $(REPLAY)
+tests_fuzz_fuzz_age_SOURCES = tests/fuzz/fuzz_age.c $(REPLAY)
 tests_fuzz_fuzz_cursor_SOURCES = tests/fuzz/fuzz_cursor.c $(REPLAY)
 tests_fuzz_fuzz_csv_SOURCES = tests/fuzz/fuzz_csv.c cli/sql/csv.c $(REPLAY)
 tests_fuzz_fuzz_differ_SOURCES = tests/fuzz/fuzz_differ.c $(REPLAY)

@@ -8,7 +8,7 @@ ln -s "$top/bin/flotilla" bin/
 export PATH="$PWD/bin:$PATH"
 trap '[ $? = 0 ] || tail -n 15 run/node*/*.log' EXIT
 
-start() { FLOTILLA_ARCHIVE=file://$PWD/archive FLOTILLA_MIN_FREE=1M flotilla cluster start --proxied --timeout 120; }
+start() { FLOTILLA_ARCHIVE=file://$PWD/archive FLOTILLA_ARCHIVE_RECIPIENTS=none FLOTILLA_MIN_FREE=1M flotilla cluster start --proxied --timeout 120; }
 value() { flotilla sql "${2:-app}" -o csv "$1" | tail -n 1 | tr -d '\r'; }
 on_node() { glibc-2.34-host "run/node$1/app.db" "$extension" "$2"; }
 write_with_each_libc() {
