@@ -21,7 +21,7 @@
 static const char usage[] =
     "usage: flotilla restore DB --at MOMENT [--as NEW]          from the history\n"
     "       flotilla restore [DB] --from URL [--at MOMENT] [--as NEW | --to FILE]\n"
-    "                        [--cluster ID] [--folder NAME]\n"
+    "                        [--cluster ID] [--folder NAME] [--identity FILE]\n"
     "                        [--archive-keys FILE]              from an archive\n"
     "       flotilla restore FILE DB [--no-check]               from an SQLite file\n"
     "       each with [--yes] [--dir D | --nodes HOST:PORT,…] [--node N]\n"
@@ -43,6 +43,7 @@ static const char usage[] =
     "                   Without DB, FILE is a directory for all of them\n"
     "  --cluster ID     which cluster, if the archive holds several\n"
     "  --folder NAME    from this folder of the archive, such as app.db~2\n"
+    "  --identity FILE  age's private keys, for an encrypted archive; repeatable\n"
     "  --archive-keys F the keys for S3; else the node's archive_keys, or\n"
     "                   AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY\n"
     "  --yes            do not ask; without a terminal it has to be given, unless\n"

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "archive/age_keys.h"
 #include "cli/files.h"
 #include "cli/own_node.h"
 #include "cli/setup/setup.h"
@@ -60,6 +61,22 @@ static bool is_clear(const struct setup *s, const config_t *c, const char *key, 
     return true;
 }
 
+/* The daemon would start, too, but send nothing. */
+static bool has_recipients(const struct setup *s, const config_t *c)
+{
+    const char *archive = getenv("FLOTILLA_ARCHIVE"), *to = getenv("FLOTILLA_ARCHIVE_RECIPIENTS"), *wrong;
+
+    archive = archive != NULL ? archive : text_of(c, "archive");
+    to = to != NULL ? to : text_of(c, "archive_recipients");
+    wrong = to[0] == '\0' && strchr(archive, ':') != NULL
+                ? "an archive needs it: add a public key of age-keygen, or " AGE_NONE " for files in clear"
+                : age_recipients_parse(to, &(struct age_recipients){});
+    if (wrong != NULL) {
+        complain("%s: archive_recipients: %s", s->settings_file, wrong);
+    }
+    return wrong == NULL;
+}
+
 static int take_rest(struct setup *s, const config_t *c)
 {
     static const char *const managed[] = {"id", "members", "join", "cluster", "listen", "dir"};
@@ -73,7 +90,8 @@ static int take_rest(struct setup *s, const config_t *c)
     }
     if (!s->identity.joined && !(is_clear(s, c, "history", "FLOTILLA_HISTORY", UNITS_SECONDS) &&
                                  is_clear(s, c, "history_bytes", "FLOTILLA_HISTORY_BYTES", UNITS_BYTES) &&
-                                 is_clear(s, c, "archive_keep", "FLOTILLA_ARCHIVE_KEEP", UNITS_SECONDS))) {
+                                 is_clear(s, c, "archive_keep", "FLOTILLA_ARCHIVE_KEEP", UNITS_SECONDS) &&
+                                 has_recipients(s, c))) {
         return CLI_USAGE;
     }
     if (text_of(c, "http")[0] != '\0') {
@@ -157,7 +175,8 @@ static void forget(config_t *c, const char *key)
 static int take_for_fork(struct setup *s, const char *text)
 {
     static const char *const ties[] = {"id",   "members",    "join",     "new_cluster",   "cluster", "dir", "listen",
-                                       "http", "http_names", "insecure", "prefer_leader", "archive", "archive_keys"};
+                                       "http", "http_names", "insecure", "prefer_leader", "archive", "archive_keys",
+                                       "archive_keys_command", "archive_recipients"};
     size_t size;
     FILE *f = must(open_memstream(&s->other_settings, &size));
     config_t c;
