@@ -297,13 +297,13 @@ void tasks_open_archive(const char *cluster_name, bool may_make)
         say("lost", "this cluster");
     }
     all.roster.keep_us = all.keep_us;
-    all.roster.is_encrypted = all.recipients.n > 0;
     snprintf(all.roster.name, sizeof all.roster.name, "%s", cluster_name);
     for (char *c = all.roster.name; *c != '\0'; c++) {
         if ((unsigned char)*c > '~') {
             *c = '?';
         }
     }
+    all.roster.is_encrypted = all.recipients.n > 0;
     meet_clusters(&names);
     if (write_roster() != FLO_OK) {
         die(store.why);
