@@ -93,6 +93,7 @@ class TestReload(SettingsTest):
         names = set(re.findall(r'(?:getenv\(|environ\.get\(|environ\[)"(FLOTILLA_[A-Z_]+)"', text))
         self.assertGreater(len(names), 5)
         values = {name: "1" for name in names - {"FLOTILLA_CONFIG", "FLOTILLA_CLUSTER"}}
+        values.update(FLOTILLA_ARCHIVE="off", FLOTILLA_ARCHIVE_RECIPIENTS="none")
         done = subprocess.run([*self.node.argv, "--check"], env={**values, "FLOTILLA_MIN_FREE": "1"},
                               capture_output=True, text=True, check=False)
         self.assertEqual((done.returncode, done.stderr), (0, ""))
