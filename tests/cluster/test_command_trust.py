@@ -3,6 +3,7 @@
 link, and uses no cluster that another user has put in its way.
 
 Everything is aimed at nodes and listeners that the test started. Other users take root."""
+import base64
 import concurrent.futures
 import ctypes
 import http.server
@@ -252,7 +253,7 @@ class TestTokens(TrustTest):
         self.assertNotIn("Authorization", theirs.encrypted[0])
         self.cli("sql", "app", "SELECT 1", "--nodes", theirs.address, cwd=other,
                  FLOTILLA_CACERT=other / "authority.pem")
-        self.assertIn("Bearer admin.", theirs.encrypted[1])
+        self.assertIn(b":admin.", base64.b64decode(theirs.encrypted[1].split("Basic ")[1].split()[0]))
 
     @with_namespaces
     def test_the_systems_authorities_do_not_sign_for_the_cluster(self):

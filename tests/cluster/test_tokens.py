@@ -288,5 +288,20 @@ class TestRevoked(TokenTest):
             self.assert_error(self.cluster[1].http(f"/_raft/revoke?name={name}", "POST"), "bad_name")
 
 
+class TestRemovalByHand(TokenTest):
+    def revive(self):
+        """A removed node is never ready again."""
+
+    def test_an_authority_that_the_removed_node_never_had_goes_on(self):
+        before = self.token("read", name="before")
+        self.assertIn("accepts nothing more", self.cli("member", "remove", "3"))
+        self.cluster[3].kill()
+        nodes = ",".join(f"127.0.0.1:{self.cluster[i].http_port}" for i in (1, 2))
+        self.cli("status", "--nodes", nodes)
+        for token in before, self.token("read", name="after"):
+            self.ok(self.ask(token, "/status"))
+        self.assertIn("member was removed", self.cli("token", "admin", "thief", "--dir", self.cluster[3].dir, code=REFUSED))
+
+
 if __name__ == "__main__":
     suite.main()
