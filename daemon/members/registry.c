@@ -78,7 +78,7 @@ int registry_encode(const struct node *n, struct buf *out)
 bool registry_decode(struct node *n, struct cursor *c)
 {
     uint64_t bytes = c->n >= 8 ? cursor_u64(c) : 0;
-    const uint8_t *text = bytes <= c->n ? cursor_bytes(c, bytes) : nullptr;
+    const uint8_t *text = bytes <= c->n ? cursor_bytes(c, (bytes + 7) / 8 * 8) : nullptr;
 
     registry_table_close(&n->registry->log);
     n->registry->version++;
