@@ -253,7 +253,7 @@ static void restart_done(struct job *job)
 
 /* False: not now. A client for which the lock is kept is reading. It would wait for the restart
  * to end, and the restart for its snapshot to end; so the restart follows its commit. */
-static bool restart_post(struct db *db)
+static bool restart_post_as(struct db *db, bool is_urgent)
 {
     struct wal_job *j;
 
@@ -268,9 +268,19 @@ static bool restart_post(struct db *db)
     }
     /* The snapshot's fsync may be running in the background: one of the two at
      * a time. */
-    j->urgent = db->wal_frames >= CHECKPOINT_FRAMES_URGENT && db->n_readers == 0;
+    j->urgent = is_urgent && db->n_readers == 0;
     worker_post(&db->worker, &j->job);
     return true;
+}
+
+static bool restart_post(struct db *db)
+{
+    return restart_post_as(db, db->wal_frames >= CHECKPOINT_FRAMES_URGENT);
+}
+
+bool upkeep_restart_wal(struct db *db)
+{
+    return db->n_readers == 0 && restart_post_as(db, true);
 }
 
 /* An eighth of what the disk can spare, but from 4 to 64 MiB. */

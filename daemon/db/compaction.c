@@ -35,6 +35,7 @@
 
 #define MANIFEST_ROW_BYTES 128 /* about */
 #define TRIM_MS 1000
+#define FORGET_MS 5000 /* for members that are behind, which would need a manifest afterwards */
 
 /* ---- Log compaction ---------------------------------------------------------- */
 
@@ -141,6 +142,23 @@ static void judge_log(struct upkeep *u)
     }
 }
 
+void upkeep_forget_before(struct upkeep *u, uint64_t index)
+{
+    u->forget_at = index != u->forget_index ? now(u->node) + FORGET_MS : u->forget_at;
+    u->forget_index = index;
+}
+
+static bool may_forget(const struct upkeep *u)
+{
+    const struct node *n = u->node;
+    bool may = u->forget_index != 0 && n->raft.last_applied >= u->forget_index;
+
+    for (const struct peer *p = n->peers->list; may && p < n->peers->list + n->peers->n; p++) {
+        may = p->link == NULL || p->index >= u->forget_index || now(n) >= u->forget_at;
+    }
+    return may;
+}
+
 /* Also without a further entry: when one snapshot is written the next may be due, or
  * when the disk is found to be low; and a node that takes no more entries gets none. */
 void upkeep_log_tick(struct upkeep *u)
@@ -155,10 +173,14 @@ void upkeep_log_tick(struct upkeep *u)
     if (gives_back) {
         n->catalog->trim_at = now(n) + TRIM_MS;
     }
+    due |= may_forget(u);
     /* raft reads the trailing count when a snapshot begins and once more when
      * it is written: it must not change in between. */
     if (due && !raft_guard_taking_snapshot(n->guard)) {
         u->trailing = trailing > TRAILING_MIN ? trailing : TRAILING_MIN;
+        if (may_forget(u) && n->raft.last_applied - u->forget_index < u->trailing) {
+            u->trailing = (unsigned)(n->raft.last_applied - u->forget_index + 1);
+        }
         raft_set_snapshot_trailing(&n->raft, u->trailing);
         set_threshold(u, 1);
     } else if (!due) {

@@ -102,6 +102,16 @@ bool parcels_is_coming(const struct parcels *p, const char *db, uint64_t commit_
     return k != NULL && kept_is_coming(k);
 }
 
+bool parcels_has_any(const struct parcels *p, const char *db, uint64_t txid, uint64_t index)
+{
+    const struct kept_parcel *k = p->list;
+
+    while (k != NULL && !(strcmp(k->db, db) == 0 && (k->txid <= txid || (kept_is_named(k) && k->named.index <= index)))) {
+        k = k->next;
+    }
+    return k != NULL;
+}
+
 bool parcels_progress(const struct parcels *p, const char *db, struct large_status *out)
 {
     const struct kept_parcel *k = p->list;

@@ -73,6 +73,9 @@ bool parcels_progress(const struct parcels *p, const char *db, struct large_stat
 /* How much of this database's parcels is known to be still on its way here. */
 uint64_t parcels_missing_bytes(const struct parcels *p, const char *db);
 
+/* Has it one of this name that is for a transaction up to that txid, or that an entry up to that index names? */
+bool parcels_has_any(const struct parcels *p, const char *db, uint64_t txid, uint64_t index);
+
 /* Is it still on its way here? */
 bool parcels_is_coming(const struct parcels *p, const char *db, uint64_t commit_id);
 

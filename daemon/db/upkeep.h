@@ -46,6 +46,7 @@ struct upkeep
     bool log_full;
     unsigned threshold; /* as raft was told; 0: not yet */
     unsigned trailing;  /* the same */
+    uint64_t forget_index, forget_at; /* see upkeep_forget_before; uv_now() from which no member is waited for */
     /* raft waits for durability */
     bool snapshot_waiting;
     uint64_t syncing_index, synced_index; /* the replicas have the log up to there */
@@ -97,6 +98,9 @@ void upkeep_close(struct upkeep *u);
 /* Before raft_start: the entries up to the manifest are not applied again, but they take memory. */
 void upkeep_log_found(struct upkeep *u, const struct journal_content *log);
 
+/* Compact the log as soon as it can begin at this index. 0: no longer. */
+void upkeep_forget_before(struct upkeep *u, uint64_t index);
+
 /* fsm.c applied an entry of this many bytes. */
 void upkeep_entry(struct upkeep *u, size_t bytes);
 
@@ -116,6 +120,9 @@ const char *upkeep_unsynced(const struct upkeep *u);
 /* The WAL of db grew, or its writer is done: checkpoint it in the background
  * if it is time. */
 void upkeep_wal(struct db *db);
+
+/* Try once to copy and truncate the WAL, however short it is. False: not now. */
+bool upkeep_restart_wal(struct db *db);
 
 /* A checkpoint for a client has ended with rc. The upkeep takes its turn now, because such
  * checkpoints may follow each other without a pause. */

@@ -31,6 +31,7 @@
 #define KEEP_BYTES (1u << 20)   /* of the buffer, between two writes */
 #define CREATE_BYTES (4u << 20) /* of entries in one frame of a new journal */
 #define PLAN_BYTES (16u * JOURNAL_BLOCK)
+#define STRAY_FILES 1024 /* so far before the oldest one, a power loss may have brought deleted files back */
 
 void journal_file_name(uint64_t file, char out[JOURNAL_NAME])
 {
@@ -223,6 +224,21 @@ static int next_file(struct journal *j)
     return FLO_OK;
 }
 
+int journal_renew(struct journal *j)
+{
+    uint64_t oldest = j->n_older > 0 ? j->older[0].file : j->end.file;
+    char name[JOURNAL_NAME];
+
+    for (uint64_t file = oldest - 1; file > 0 && oldest - file <= STRAY_FILES; file--) {
+        journal_file_name(file, name);
+        (void)unlinkat(j->dir, name, 0);
+    }
+    (void)unlinkat(j->dir, JOURNAL_ROOM, 0);
+    (void)unlinkat(j->dir, JOURNAL_BEGUN, 0);
+    j->fresh_file = j->end.file + 1;
+    return next_file(j);
+}
+
 int journal_prepare(int dir, uint64_t bytes)
 {
     static const uint8_t zeros[65536];
@@ -401,7 +417,7 @@ static int forget_file(const struct journal *j, uint64_t file)
     struct stat st;
 
     journal_file_name(file, name);
-    if (faccessat(j->dir, JOURNAL_ROOM, F_OK, 0) != 0 &&
+    if (file >= j->fresh_file && faccessat(j->dir, JOURNAL_ROOM, F_OK, 0) != 0 &&
         fstatat(j->dir, name, &st, 0) == 0 &&
         (uint64_t)st.st_size <= 2 * j->file_bytes) {
         return renameat(j->dir, name, j->dir, JOURNAL_ROOM);

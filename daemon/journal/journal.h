@@ -55,6 +55,7 @@ struct journal
     uint64_t number;      /* the next frame's */
     uint64_t file_bytes;  /* then the next file begins; tests lower it */
     uint64_t room_for;    /* the file behind which room was made for the next */
+    uint64_t fresh_file;  /* earlier ones are not reused: see journal_renew */
     uint64_t term, vote;
     uint64_t first, next; /* the entries that count: [first, next) */
     struct buf snapshot;  /* the newest one, as it is stored */
@@ -114,6 +115,10 @@ int journal_planned(struct journal *j, int error);
 
 /* The log begins at `first` from now on. Right behind the snapshot: nothing of it is left. */
 int journal_snapshot(struct journal *j, const struct raft_snapshot *s, uint64_t first);
+
+/* Begin a file without old bytes in it, as fresh_file; if space or a descriptor is short, end.file stays below that.
+ * The earlier files are deleted, not reused, once the log begins at the present `next`. */
+int journal_renew(struct journal *j);
 
 void journal_close(struct journal *j);
 

@@ -27,7 +27,7 @@
 #define SEAL_MS 1000
 #define FULL_QUIET_MS 10000
 
-enum op_kind { OP_ENTRIES, OP_VOTE, OP_SNAPSHOT, OP_SEAL };
+enum op_kind { OP_ENTRIES, OP_VOTE, OP_SNAPSHOT, OP_SEAL, OP_RENEW };
 
 struct store_op
 {
@@ -152,6 +152,9 @@ static void write_next(struct job *job)
         case OP_SEAL:
             s->rc = journal_seal(&s->journal);
             break;
+        case OP_RENEW:
+            s->rc = journal_renew(&s->journal);
+            break;
     }
 }
 
@@ -237,7 +240,15 @@ static void call_back(struct store *s, struct store_op *op, int status)
             } else {
                 snapshot_free(op->snapshot);
             }
+            if (s->renewal == RENEWAL_BEGUN &&
+                (s->journal.n_older == 0 || s->journal.older[0].file >= s->journal.fresh_file)) {
+                s->renewal = RENEWAL_DONE;
+            }
             op->put_cb(op->put, status);
+            break;
+        case OP_RENEW:
+            s->renewal = status == 0 && s->journal.end.file == s->journal.fresh_file ? RENEWAL_BEGUN : RENEWAL_NONE;
+            s->renewed_index = s->journal.next;
             break;
         case OP_SEAL:
             break;
@@ -388,6 +399,12 @@ void store_set_term(struct store *s, uint64_t term)
 void store_set_vote(struct store *s, uint64_t id)
 {
     write_vote(s, id);
+}
+
+void store_renew(struct store *s)
+{
+    s->renewal = RENEWAL_ASKED;
+    add(s, OP_RENEW);
 }
 
 void store_truncate(struct store *s, uint64_t index)

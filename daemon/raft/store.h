@@ -49,6 +49,8 @@ struct store
     struct raft_snapshot *snapshot;  /* owned: the newest that raft knows of */
     uv_timer_t timer;                /* try again, or seal the last frame */
     bool sealed;
+    enum { RENEWAL_NONE, RENEWAL_ASKED, RENEWAL_BEGUN, RENEWAL_DONE } renewal;
+    uint64_t renewed_index;
     uv_work_t room;
     bool making_room;
     int room_error;       /* errno */
@@ -81,6 +83,10 @@ void store_append(struct store *s, struct raft_io_append *req,
                   const struct raft_entry *entries, unsigned n, raft_io_append_cb cb);
 void store_put_snapshot(struct store *s, unsigned trailing, struct raft_io_snapshot_put *req,
                         const struct raft_snapshot *snapshot, raft_io_snapshot_put_cb cb);
+
+/* As journal_renew. It is BEGUN, or NONE if that has failed, and DONE when a snapshot has let the log begin at
+ * renewed_index or later. */
+void store_renew(struct store *s);
 
 /* A copy of the newest snapshot. */
 struct raft_snapshot *store_get_snapshot(const struct store *s);
