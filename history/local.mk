@@ -16,6 +16,7 @@ history_libtrack_a_SOURCES = \
     history/page_index.c history/page_index.h \
     history/page_source.c history/page_source.h \
     history/reach.c history/reach.h \
+    history/purge_point.h \
     history/replay.c history/replay.h \
     history/rewind.c history/rewind.h history/rewind_find.c \
     history/segment.c history/segment.h \

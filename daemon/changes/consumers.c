@@ -271,7 +271,7 @@ static int try_read(struct consumer *c, struct buf *out, size_t enough)
 {
     int rc;
 
-    if (!c->node->history->is_on) {
+    if (!c->node->history->is_on || c->node->settings.history_s == 0) {
         return fail_with(c->why, c->query.is_for_member ? FLO_NOTFOUND : FLO_UNKNOWN,
                          "this node keeps no history: its 'history' setting is 0; ask another node");
     }

@@ -196,6 +196,7 @@ static void conclude(struct changes_source *s)
     } else if (s->rc == FLO_NOTFOUND) {
         add_reason(s->why, s->rc, ", nor has any other node that is up: it has expired or lies in a gap, and "
                                   "'flotilla history DB' shows which transactions are kept");
+        purge_explain(s->node, s->query.db, s->why);
     }
     enter(s, SOURCE_FAILED);
 }

@@ -26,7 +26,7 @@
 #define SYNC_MS 10000 /* for a recorder that is busy; then a long log is the greater risk */
 #define NICE 10
 
-enum item_kind { ITEM_ENTRY, ITEM_CLOCK, ITEM_CALL, ITEM_SHOW, ITEM_CALLED, ITEM_DISTRUST };
+enum item_kind { ITEM_ENTRY, ITEM_CLOCK, ITEM_CALL, ITEM_SHOW, ITEM_CALLED, ITEM_DISTRUST, ITEM_PURGE };
 
 /* In the queue. An entry or a name with its NUL follows. */
 struct item
@@ -165,6 +165,9 @@ static void take_item(struct recorder *r, const struct item *item, const uint8_t
         case ITEM_DISTRUST:
             recorder_distrust(r, (const char *)bytes, item->serial);
             break;
+        case ITEM_PURGE:
+            recorder_set_purge(r, (const char *)bytes, (struct purge_point){item->entry.life, item->position.txid});
+            break;
     }
 }
 
@@ -197,6 +200,7 @@ static void round_run(struct job *job)
         round->saves_memo = memo_write(&round->memo, r->dir) != FLO_OK;
     }
     take_items(r, &round->items);
+    recorder_purge(r, &round->purged);
     round->lost_tracks |= !recorder_flush(r, round->lists_changes ? &round->changed : NULL);
     if (round->syncs) {
         recorder_sync(r);
@@ -233,6 +237,18 @@ static void log_changes(const struct history_status *was, const struct history_s
     }
 }
 
+static void hear_purged(struct history *h, struct buf *lines)
+{
+    for (size_t at = 0; at < lines->len;) {
+        char *line = (char *)lines->data + at, *end = memchr(line, '\n', lines->len - at);
+
+        *end = '\0';
+        purges_hear(&h->purges, line + strlen("!"), NULL);
+        at += strlen(line) + 1;
+    }
+    buf_close(lines);
+}
+
 static void step(struct history *h);
 
 static void round_done(struct job *job)
@@ -264,6 +280,7 @@ static void round_done(struct job *job)
     round->queued_us = 0;
     buf_close(&round->items);
     buf_close(&round->changed);
+    hear_purged(h, &round->purged);
     if (round->plan.copy[0] != '\0' && !h->is_closing) {
         copier_begin(&h->copier, round->plan.copy);
     }
@@ -307,6 +324,7 @@ static void begin_round(struct history *h)
     round->asks_again = asks_again(h);
     h->ask_at = round->asks_again ? uv_now(h->node->loop) + ASK_AGAIN_MS : h->ask_at;
     buf_init(&round->changed, SIZE_MAX);
+    buf_init(&round->purged, SIZE_MAX);
     buf_init(&h->queue, QUEUE_MAX);
     h->has_parcel = h->is_urgent = h->wants_flush = h->wants_sync = false;
     h->flushed_bytes = 0;
@@ -395,6 +413,7 @@ static void call_some(struct history *h)
 
 void history_roll_call(struct history *h)
 {
+    purges_retell(&h->purges);
     h->needs_roll_call = h->is_running;
     h->has_skipped |= h->node != NULL && h->node->raft_started;
     h->log_us = wall_us();
@@ -514,6 +533,15 @@ void history_distrust(struct history *h, const char *db, uint32_t serial)
     }
 }
 
+bool history_purge(struct history *h, const char *db, struct purge_point point)
+{
+    if (h->is_running) {
+        put(h, (struct item){.kind = ITEM_PURGE, .entry.life = point.life, .position.txid = point.txid}, db, strlen(db) + 1);
+        h->is_urgent = true;
+    }
+    return h->is_running;
+}
+
 bool history_is_busy(const struct history *h)
 {
     return h->is_calling || h->copier.state != COPIER_IDLE || h->moments.requests != NULL ||
@@ -552,6 +580,7 @@ int history_start(struct history *h, struct node *n)
     copier_init(&h->copier, h);
     moments_init(&h->moments, h);
     archiver_init(&h->archiver, h);
+    purges_init(&h->purges, n);
     snprintf(path, sizeof path, "%s/" TRACKS_DIRECTORY, n->settings.dir);
     return h->is_on || access(path, F_OK) == 0 ? start_worker(h) : FLO_OK;
 }
@@ -571,6 +600,7 @@ void history_tick(struct history *h)
         }
     }
     if (!h->is_running && (h->memo.cluster == 0 || start_worker(h) != FLO_OK)) {
+        purges_tick(&h->purges);
         return;
     }
     read_clock(h);
@@ -581,6 +611,7 @@ void history_tick(struct history *h)
     mender_tick(&h->mender);
     moments_tick(&h->moments);
     archiver_tick(&h->archiver);
+    purges_tick(&h->purges); /* a new archiver learns of them in its first round */
     step(h);
 }
 
@@ -592,6 +623,7 @@ void history_stop(struct history *h)
     copier_stop(&h->copier);
     mender_stop(&h->mender);
     moments_close(&h->moments);
+    purges_close(&h->purges);
     step(h);
 }
 

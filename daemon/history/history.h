@@ -6,6 +6,8 @@
  *   tracks --moments.c (another thread)--> a file for a client                             |
  *   the leader's archiver.c --where each database is-----> flotilla-archiver <-------------+
  *
+ * purge.c has a name's past erased from all of these.
+ *
  * A commit pays for one memcpy. If the recorder falls behind by QUEUE_MAX, entries are dropped, and
  * the tracks go on from new copies. Zeroed, it is off. Loop thread only. */
 #ifndef FLOTILLA_DAEMON_HISTORY_H
@@ -18,6 +20,7 @@
 #include "daemon/history/memo.h"
 #include "daemon/history/mender.h"
 #include "daemon/history/moments.h"
+#include "daemon/history/purge.h"
 #include "daemon/history/recorder.h"
 
 /* What the settings ask for; all 0 if the history is off. */
@@ -32,7 +35,7 @@ struct history_wish
 struct round
 {
     struct job job;
-    struct buf items, changed;
+    struct buf items, changed, purged;
     struct history_wish wish;
     uint64_t room_bytes; /* that the disk would have free without the history */
     int64_t began_us;    /* uptime; all that was committed here before is in it */
@@ -86,6 +89,7 @@ struct history
     struct mender mender;
     struct moments moments;
     struct archiver archiver;
+    struct purges purges;
 };
 
 /* FLO_NOMEM. Before raft is started, so that the replayed entries are seen. */
@@ -136,6 +140,9 @@ void history_greet(struct history *h, uint32_t id);
 
 /* As recorder_distrust. */
 void history_distrust(struct history *h, const char *db, uint32_t serial);
+
+/* As recorder_set_purge. False: there is no recorder. */
+bool history_purge(struct history *h, const char *db, struct purge_point point);
 
 /* Is something under way that the next tick will bring on? */
 bool history_is_busy(const struct history *h);

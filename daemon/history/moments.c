@@ -52,6 +52,18 @@ static void remove_oldest(struct moments *m)
     take_out(m, 0);
 }
 
+void moments_forget(struct moments *m, const char *db)
+{
+    char path[DB_PATH_BYTES];
+
+    for (unsigned i = m->n_kept; i-- > 0;) {
+        if (strcmp(m->kept[i].db, db) == 0) {
+            (void)unlink(path_of(m, m->kept[i].file, path));
+            take_out(m, i);
+        }
+    }
+}
+
 static void make_room(struct moments *m, uint64_t most_bytes)
 {
     uint64_t bytes = 0;
@@ -332,6 +344,9 @@ static void request_done(struct job *job)
     struct moments *m = r->of;
 
     m->has_files = true;
+    if (r->rc == FLO_NOTFOUND && r->has_moment && (r->is_admin || r->life != LIFE_UNKNOWN)) {
+        purge_explain(node_of(m), r->db, r->why);
+    }
     if (r->rc == FLO_CORRUPT) {
         moments_log_damage(r->db, r->why);
     }
@@ -410,7 +425,7 @@ static int check_query(struct history *h, const struct moment_query *q, struct m
     if (*why != NULL) {
         return FLO_INVALID;
     }
-    if (!h->is_on) {
+    if (!h->is_on || (q->at != NULL && h->node->settings.history_s == 0)) { /* then the tracks are only the archive's */
         *why = "this node keeps no history: its 'history' setting is 0";
         return FLO_NOTFOUND;
     }

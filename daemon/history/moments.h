@@ -111,6 +111,9 @@ void moment_end(struct moment_request *r);
 
 void moments_log_damage(const char *db, const char *why);
 
+/* On the worker's thread: remove this database's files. */
+void moments_forget(struct moments *m, const char *db);
+
 /* Run a short job on the same thread, between requests. False: the node stops, or has no memory. */
 bool moments_post(struct node *n, struct job *job);
 

@@ -640,6 +640,10 @@ bool recorder_flush(struct recorder *r, struct buf *changed)
         r->dirty = b->next_dirty;
         b->is_dirty = false;
         (void)write_pending(r, b); /* a failure has broken the track */
+        if (changed != NULL && b->has_new_purge && book_tell_purge(b, changed) != FLO_OK) {
+            has_told_all = false;
+        }
+        b->has_new_purge = false;
         if (changed != NULL && b->roll_call == r->roll_call && tell(b, changed) != FLO_OK) {
             has_told_all = false;
         }

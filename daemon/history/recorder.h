@@ -22,6 +22,7 @@
 #include "daemon/status/status.h"
 #include "history/excerpt.h"
 #include "history/ltx.h"
+#include "history/purge_point.h"
 
 #define RECORDER_PARCELS_MAX 32
 #define RECORDER_COPY_FILE HISTORY_DIRECTORY "/copy.part"
@@ -211,6 +212,14 @@ enum mend_step recorder_mend_without(struct recorder *r, enum absence why);
 
 /* The plan is to name the gaps that could not be filled once more. */
 void recorder_ask_again(struct recorder *r);
+
+/* ---- Purges (recorder_purge.c) ---- */
+
+/* The track is to have nothing before this point, from now on. The next recorder_flush tells the archiver. */
+void recorder_set_purge(struct recorder *r, const char *db, struct purge_point point);
+
+/* Remove what can go. Appends a line like the archiver's for each of those calls that is done now. */
+void recorder_purge(struct recorder *r, struct buf *purged);
 
 /* ---- Dropped databases (recorder_drops.c) ---- */
 

@@ -122,7 +122,7 @@ bool recorder_take_drops(struct recorder *r, struct cursor list, uint64_t index,
         snprintf(last, DB_NAME_MAX + 1, "%.*s", DB_NAME_MAX, name);
         b = r->policy.most_bytes > 0 ? book_of(r, name) : NULL;
         /* A node that was restored from a later copy may list a drop that the cluster has lost. */
-        if (b != NULL && !(b->is_live && b->life <= life)) {
+        if (b != NULL && !(b->is_live && b->life <= life) && life >= b->purge.life) {
             take_drop(r, b, life, segment, index);
         }
     }

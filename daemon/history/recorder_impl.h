@@ -54,12 +54,18 @@ struct book
     uint32_t missing_serial; /* the last of them that they could not fill */
     int64_t missing_us;      /* where that one ends; 0: there is none */
 
+    /* recorder_purge.c's. */
+    struct purge_point purge;
+    bool is_purging, has_new_purge; /* the loop, and the archiver, are yet to be told */
+    int64_t purge_us;               /* no file goes for it before this uptime */
+
     /* As book_survey has found; the sizes are kept up to date. */
     uint64_t bytes;
     uint64_t newest_bytes, copy_bytes; /* from the newest base on; of that base alone */
     int64_t base_us, since_us;         /* of the newest base; of the first after all gaps, or 0 */
     bool is_from_birth;                /* that first one is the empty database */
     uint64_t base_txid;
+    uint32_t base_serial, past_serial; /* of the newest base; as track_past_end */
     bool has_gap;                      /* in its last life, before since_us */
     bool has_drop;                     /* of any life */
     bool is_cut;                       /* the beginning of its history has been removed */
@@ -104,6 +110,9 @@ uint64_t book_room(const struct recorder *r, const struct book *b, uint64_t newe
 
 /* Is one of its parcels on its way? */
 bool book_is_awaited(const struct recorder *r, const struct book *b);
+
+/* Append the line "!LIFE TXID NAME" with its purge point. */
+int book_tell_purge(const struct book *b, struct buf *out);
 
 void recorder_drop_copy(struct recorder *r);
 

@@ -160,6 +160,9 @@ static enum mend_step ask(struct mend *m, enum track_kind kind)
     m->query.index = kind == TRACK_PARCEL ? m->parcel_index : m->goal_index;
     m->query.from = m->at.position;
     m->query.from.txid += kind == TRACK_COPY && m->segment.serial != 0;
+    if (kind == TRACK_COPY && is_purged(m->book->purge, m->query.life, m->query.from.txid)) {
+        m->query.from.txid = m->book->purge.txid;
+    }
     m->query.commit_id = m->parcel.commit_id;
     m->query.bytes = m->parcel.parcel_bytes;
     return MEND_ASK;

@@ -59,7 +59,7 @@ static struct gap find_gap(const struct recorder *r, const struct book *b, const
     bool wants_beginning = !b->was_cut || r->policy.share_bytes / 2 > b->cut_share; /* or it would go again */
     const struct track_file *s = NULL;
 
-    for (size_t i = 0; i <= t->n; i++) {
+    for (size_t i = 0; i <= t->n && b->past_serial == 0; i++) {
         const struct track_file *next = i < t->n ? &t->files[i] : NULL;
         struct gap g;
 
@@ -67,7 +67,7 @@ static struct gap find_gap(const struct recorder *r, const struct book *b, const
             continue;
         }
         g = gap_between(t, s, next, wants_beginning);
-        if (g.serial > after && g.life != LIFE_UNKNOWN &&
+        if (g.serial > after && g.life != LIFE_UNKNOWN && !is_purged(b->purge, g.life, g.after.number - 1) &&
             (g.after.serial == 0 || g.after.time_us > recorder_horizon_us(r))) {
             return g;
         }
@@ -94,7 +94,7 @@ static void find_since(struct book *b, const struct track *all)
     }
     b->since_us = 0;
     b->has_gap = false;
-    b->is_cut = t.n > 0 && t.n == all->n && (b->was_cut || !track_begins_run(t.files));
+    b->is_cut = t.n > 0 && t.n == all->n && (b->was_cut || (!track_begins_run(t.files) && b->purge.life != t.files->life));
     for (size_t i = 0; i < t.n && b->since_us == 0; i++) {
         const struct track_file *f = &t.files[i];
 
@@ -136,6 +136,8 @@ static void take_stock(struct book *b, const struct track *t)
             b->copy_bytes += f[1].bytes;
         }
     }
+    b->base_serial = newest;
+    b->past_serial = track_past_end(t, b->purge);
     for (size_t i = 0; i < t->n; i++) {
         b->has_drop |= t->files[i].kind == TRACK_DROP;
         b->bytes += t->files[i].bytes;
@@ -315,7 +317,7 @@ static void expire(struct recorder *r)
 
         while (next_loss_us(b) <= recorder_horizon_us(r) && cut_oldest(r, b)) {
         }
-        if (b->bytes == 0 && !b->is_live && !b->is_dirty && !book_is_awaited(r, b)) {
+        if (b->bytes == 0 && !b->is_live && !b->is_dirty && !book_is_awaited(r, b) && b->purge.life == LIFE_UNKNOWN) {
             name_list_remove(&r->books, b);
             buf_close(&b->pending);
             free(b);

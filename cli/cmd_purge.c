@@ -1,0 +1,250 @@
+/* flotilla purge: erase a database's past.
+ *
+ *   1. ask the leader, which also shows that the user is an administrator
+ *   2. VACUUM, through a node of this machine
+ *   3. order the purge up to that transaction (daemon/history/purge.h)
+ *   4. wait for the reports of all members and of the archive */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cli/databases.h"
+#include "cli/import.h"
+#include "cli/leader.h"
+#include "cli/own_sqlite.h"
+#include "cli/process.h"
+
+#define TIMEOUT_S 60
+#define POLL_MS 100
+
+static const char usage[] =
+    "usage: flotilla purge DB [--yes] [--no-vacuum] [--dir D | --nodes HOST:PORT,…]\n"
+    "                 [--node N] [--timeout S] [-o table|json]\n"
+    "\n"
+    "Erase all that was ever deleted from a database, on all nodes and in the archive:\n"
+    "its free pages, WAL, history, and raft's log. Only the present stays, so no earlier\n"
+    "moment can be restored. Dropped databases of that name are erased entirely.\n"
+    "Run it on a node's machine. It begins with VACUUM, which blocks this database's\n"
+    "writers and may renumber the rowids of tables without an INTEGER PRIMARY KEY.\n"
+    "\n"
+    "  DB               ./FILE always means exactly that file\n"
+    "  --yes            do not ask. Required without a terminal\n"
+    "  --no-vacuum      you have run VACUUM since the rows were deleted\n"
+    "  --node N         vacuum through this node; else through any that runs here\n"
+    "  --timeout S      seconds to wait for other writers, and then for the nodes\n"
+    "                   (default 60)\n"
+    "  -o, --output F   table (default) or json\n"
+    "\n"
+    "Exit code 0 when all members and the archive have confirmed, 1 if refused or if\n"
+    "something remains that you must delete, 3 if no node answers, 4 if some have not\n"
+    "confirmed yet. They go on by themselves, and it is safe to run this again.\n";
+
+/* Full-text indexes and ANALYZE's samples keep deleted values in rows of their own. */
+static const char clean_up[] =
+    "WITH t AS (SELECT name, rootpage FROM sqlite_schema WHERE type = 'table') "
+    "SELECT iif(rootpage, 'ANALYZE', printf('INSERT INTO \"%w\"(\"%w\") VALUES (''optimize'')', name, name)) FROM t AS v "
+    "WHERE name = 'sqlite_stat4' OR NOT rootpage AND EXISTS (SELECT 1 FROM t WHERE name IN (v.name || '_segdir', v.name || '_idx'))";
+
+static int add_statement(void *script, int n, char **values, char **names)
+{
+    (void)n;
+    (void)names;
+    sqlite3_str_appendf(script, "%s;", values[0]);
+    return 0;
+}
+
+/* False after a complaint. */
+static bool vacuum(const char *path, const char *label, unsigned timeout_s)
+{
+    sqlite3_str *script = sqlite3_str_new(nullptr);
+    sqlite3 *db = nullptr;
+    char error[256] = "";
+    bool ok = load_extension(error, sizeof error) && sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, nullptr) == SQLITE_OK &&
+              sqlite3_busy_timeout(db, (int)timeout_s * 1000) == SQLITE_OK &&
+              sqlite3_exec(db, "PRAGMA flotilla_pipeline = off; PRAGMA flotilla_read = linearizable; PRAGMA secure_delete = ON",
+                           nullptr, nullptr, nullptr) == SQLITE_OK &&
+              sqlite3_exec(db, clean_up, add_statement, script, nullptr) == SQLITE_OK;
+
+    sqlite3_str_appendall(script, "VACUUM");
+    ok = ok && sqlite3_exec(db, must(sqlite3_str_value(script)), nullptr, nullptr, nullptr) == SQLITE_OK;
+    if (!ok) {
+        complain("%s cannot be vacuumed, so nothing was purged: %s", label, db != nullptr ? sqlite3_errmsg(db) : error);
+    }
+    if (!ok && sqlite3_errcode(db) == SQLITE_ERROR) {
+        complain("if it needs the application's functions or collations, run VACUUM there, and this with --no-vacuum");
+    }
+    sqlite3_free(sqlite3_str_finish(script));
+    (void)sqlite3_close(db);
+    return ok;
+}
+
+/* f has the last answer. After a failure, the next request goes to the leader of that time. */
+static void ask(struct fetch *f, const struct args *a, char **http, const char *route, bool is_post)
+{
+    json_t *sync = nullptr;
+    char *other = nullptr;
+
+    if (f->base != nullptr && f->code / 100 != 2) {
+        cli_quiet = true;
+        if (leader_find(a, &other, &sync) == CLI_OK) {
+            free(*http);
+            *http = other;
+            json_decref(sync);
+        }
+        cli_quiet = false;
+    }
+    fetch_close(f);
+    fetch_init(f, *http, route);
+    f->post = is_post;
+    fetch_all(f, 1);
+}
+
+static unsigned count(json_t *answer, const char *state)
+{
+    json_t *places = json_at(answer, "places");
+    unsigned n = 0;
+
+    for (size_t i = 0; i < json_array_size(places); i++) {
+        n += strcmp(json_text(json_array_get(places, i), "state", ""), state) == 0;
+    }
+    return n;
+}
+
+static int report(json_t *answer, const struct args *a)
+{
+    json_t *places = json_at(answer, "places");
+    const char *name = json_text(answer, "database", "?");
+    bool is_done = count(answer, "done") == json_array_size(places) && json_array_size(places) > 0;
+
+    if (a->json) {
+        print_json(json_incref(answer));
+    } else if (is_done && json_flag(answer, "exists")) {
+        say(stdout, "The past of %s is erased everywhere, up to transaction %s\n", name, json_text(answer, "txid", "?"));
+    } else if (is_done) {
+        say(stdout, "The dropped database %s is erased everywhere\n", name);
+    }
+    for (size_t i = 0; i < json_array_size(places); i++) {
+        json_t *place = json_array_get(places, i);
+        long long id = json_number(place, "node_id", 0);
+
+        if (strcmp(json_text(place, "state", ""), "done") != 0) {
+            complain(id != 0 ? "node %lld: %s" : "the archive%.0lld: %s", id, json_text(place, "message", "?"));
+        }
+    }
+    if (!is_done) {
+        complain("the past of %s is not erased everywhere; it is safe to run this again", name);
+    }
+    return is_done ? CLI_OK : count(answer, "waiting") > 0 ? CLI_TIMEOUT : CLI_REFUSED;
+}
+
+/* `order` is repeated until the cluster has it, and then `route` until all have reported. */
+static int purge(struct fetch *f, const struct args *a, char **http, const char *route, const char *order, unsigned timeout_s)
+{
+    uint64_t deadline = now_ms() + 1000ull * timeout_s;
+    unsigned long long index = 0;
+    json_t *answer = nullptr;
+    int rc;
+
+    do {
+        sleep_ms(POLL_MS);
+        ask(f, a, http, answer == nullptr ? order : route, answer == nullptr);
+        if (f->code == 200 && strtoull(json_text(f->json, "order", "0"), nullptr, 10) >= index) {
+            json_decref(answer);
+            answer = json_incref(f->json);
+            index = strtoull(json_text(answer, "order", "0"), nullptr, 10);
+        }
+    } while ((answer == nullptr || count(answer, "waiting") > 0) && f->code / 100 != 4 && f->code != 500 && now_ms() < deadline);
+    if (answer == nullptr && f->code == 202) {
+        complain("the cluster has not confirmed the order: see 'flotilla status', and run this again");
+        return CLI_TIMEOUT;
+    }
+    rc = answer != nullptr ? report(answer, a) : leader_judge(f);
+    json_decref(answer);
+    return rc;
+}
+
+/* f has what the leader says of the name. A mistyped name must not pass for a dropped database that left no trace. */
+static bool may_begin(const struct fetch *f, const struct args *a, const char *dir, const char *name)
+{
+    char exact[DB_EXACT_MAX + 1], *question;
+    bool exists = json_flag(f->json, "exists"), agrees;
+
+    if (!exists && !import_knows(dir, name) && strcmp(json_text(f->json, "order", "0"), "0") == 0 &&
+        strncmp(a->words[0], "./", 2) != 0) {
+        complain("there is no database %s, and no history of one here; if it was dropped, name its file: %s", a->words[0],
+                 db_exact(name, exact));
+        return false;
+    }
+    question = format(exists ? "This erases the past of %s on all nodes and in the archive: no earlier moment can be restored."
+                             : "This erases the dropped database %s on all nodes and in the archive: it cannot be restored.",
+                      db_label(name));
+    if (!a->yes && !isatty(STDIN_FILENO)) {
+        complain("%s Add --yes to confirm", question);
+    } else if (!a->yes) {
+        say(stderr, "%s", question);
+    }
+    agrees = a->yes || (isatty(STDIN_FILENO) && confirm_loss("its name", db_label(name), "nothing was erased"));
+    free(question);
+    return agrees;
+}
+
+static int purge_name(const struct args *a, char **http, const char *dir, const char *name, bool vacuums, unsigned timeout_s)
+{
+    char exact[DB_EXACT_MAX + 1], path[DB_PATH_BYTES], txid[32] = "";
+    char *encoded = url_encode(db_exact(name, exact)), *route = format("/_raft/purge?db=%s", encoded), *order;
+    struct position position = {};
+    struct fetch f = {};
+    int rc;
+
+    db_path(path, dir, name, "");
+    ask(&f, a, http, route, false);
+    rc = leader_judge(&f);
+    if (f.code == 404) {
+        complain("the leader runs an older release, which cannot purge: upgrade all nodes first");
+    }
+    rc = rc == CLI_OK && !may_begin(&f, a, dir, name) ? CLI_REFUSED : rc;
+    if (rc == CLI_OK && json_flag(f.json, "exists")) {
+        if (vacuums && !vacuum(path, db_label(name), timeout_s)) {
+            rc = CLI_REFUSED;
+        } else if (!import_position(path, timeout_s, &position)) {
+            complain("%s cannot be read on this node, so nothing was purged: see 'flotilla status'", db_label(name));
+            rc = CLI_REFUSED;
+        }
+        snprintf(txid, sizeof txid, "&txid=%" PRIu64, position.txid);
+    }
+    order = format("%s&after=%s%s", route, json_text(f.json, "order", "0"), txid);
+    rc = rc == CLI_OK ? purge(&f, a, http, route, order, timeout_s) : rc;
+    fetch_close(&f);
+    free(order);
+    free(route);
+    free(encoded);
+    return rc;
+}
+
+int cmd_purge(int argc, char **argv)
+{
+    bool skips_vacuum = false;
+    const struct arg_option own[] = {{.name = "no-vacuum", .bit = ARG_YES, .flag = &skips_vacuum}, {}};
+    char name[DB_NAME_MAX + 1], *dir = nullptr, *http = nullptr;
+    unsigned timeout_s = TIMEOUT_S;
+    json_t *sync = nullptr;
+    struct args a;
+    int rc = args_parse_with(&a, own, argc, argv, ARG_ONE_WORD | ARG_DATABASE | ARG_YES | ARG_WHERE | ARG_NODE | ARG_TIMEOUT | ARG_OUTPUT,
+                             "purge", usage);
+
+    if (rc != -1) {
+        return rc;
+    }
+    args_place_database(&a, 0);
+    rc = databases_check_text("purge", a.words[0]) && own_sqlite_choose(&a) ? args_timeout(&a, "purge", &timeout_s) : CLI_USAGE;
+    rc = rc != CLI_OK ? rc : import_find_node(&a, &dir);
+    rc = rc != CLI_OK ? rc : leader_find(&a, &http, &sync);
+    if (rc == CLI_OK) {
+        rc = import_name(dir, a.words[0], true, name) ? purge_name(&a, &http, dir, name, !skips_vacuum, timeout_s) : CLI_REFUSED;
+    }
+    json_decref(sync);
+    free(http);
+    free(dir);
+    return rc;
+}
