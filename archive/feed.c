@@ -184,6 +184,9 @@ static int skip_to(struct feed *f, struct feed_turn *turn, const struct track_fi
     if (rc != FLO_OK) {
         return rc;
     }
+    if (is_purged(turn->purge, f->label.life, f->copy.txid)) { /* all before this copy is about to go */
+        txid = 0;
+    }
     if (txid > 0) {
         turn->needs_pruning = true;
         fail_with(turn->note, FLO_OK,

@@ -16,6 +16,7 @@
 #define FLOTILLA_ARCHIVE_FEED_H
 
 #include "archive/roster.h"
+#include "history/purge_point.h"
 
 /* What the log says of a name. The track may be further, but nothing beyond this is sent. */
 struct feed_goal
@@ -46,6 +47,7 @@ struct feed_turn
     struct roster_name writer;
     const struct feed_term *terms; /* in order; the leader's own comes last, and ends at UINT64_MAX */
     struct feed_goal goal;
+    struct purge_point purge;
     enum feed_check check;
     int64_t mark_us;    /* the goal has all that was committed before */
     int64_t horizon_us; /* earlier moments may have been pruned */

@@ -206,7 +206,7 @@ static uint64_t next_life(const struct feed *f, const struct feed_turn *turn)
         uint64_t life = t->files[i].life;
 
         if (track_is_base(&t->files[i]) && life > f->label.life && life > turn->expired_life &&
-            life <= turn->goal.life) {
+            life <= turn->goal.life && life >= turn->purge.life) {
             return life;
         }
     }

@@ -187,7 +187,8 @@ static int check_oldest(struct feed *f, struct feed_turn *turn, const struct lis
         f->label.first_txid = 0;
         return FLO_OK;
     }
-    if (f->label.first_txid != 0 && all->copies.of[0].last > f->label.first_txid) {
+    if (f->label.first_txid != 0 && all->copies.of[0].last > f->label.first_txid &&
+        !is_purged(turn->purge, f->label.life, f->label.first_txid)) {
         int rc = line_peek(&all->line, &all->copies.of[0], &head);
 
         if (rc != FLO_OK) {

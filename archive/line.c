@@ -399,7 +399,7 @@ int line_mark_dropped(const struct line *l, int64_t time_us)
 /* ---- Pruning ------------------------------------------------------------------------------- */
 
 /* Copies go first: an interruption then leaves files that nothing needs, and no hole. */
-static int remove_up_to(const struct line *l, uint64_t txid)
+int line_remove_up_to(const struct line *l, uint64_t txid)
 {
     static const enum level levels[] = {LEVEL_WHOLE, LEVEL_MERGED, LEVEL_SLICE};
     struct line_files files = {0};
@@ -421,7 +421,7 @@ static int remove_up_to(const struct line *l, uint64_t txid)
 
 int line_remove(const struct line *l, bool keeps_label)
 {
-    int rc = remove_up_to(l, UINT64_MAX);
+    int rc = line_remove_up_to(l, UINT64_MAX);
 
     if (rc != FLO_OK || keeps_label) {
         return rc;
@@ -450,5 +450,5 @@ int line_prune(const struct line *l, int64_t before_us, int64_t *next_us)
         rc = line_is_fault(rc) ? FLO_OK : rc; /* it replaces no older one */
     }
     line_files_close(&copies);
-    return rc == FLO_OK && oldest_txid > 0 ? remove_up_to(l, oldest_txid) : rc;
+    return rc == FLO_OK && oldest_txid > 0 ? line_remove_up_to(l, oldest_txid) : rc;
 }

@@ -127,6 +127,9 @@ int line_mark_dropped(const struct line *l, int64_t time_us);
  * *next_us: the earliest such time that would remove more; INT64_MAX: there is none. */
 int line_prune(const struct line *l, int64_t before_us, int64_t *next_us);
 
+/* Remove what the copy at this txid replaces. */
+int line_remove_up_to(const struct line *l, uint64_t txid);
+
 /* Remove all of a dropped database, or all but the files that say so. */
 int line_remove(const struct line *l, bool keeps_label);
 

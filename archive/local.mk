@@ -26,5 +26,5 @@ ARCHIVE_LIBS = $(HISTORY_LIBS) $(CURL_LIBS) $(EXPAT_LIBS) $(GNUTLS_LIBS) $(JANSS
 archiverdir = $(libexecdir)/flotilla
 archiver_PROGRAMS = archive/flotilla-archiver
 archive_flotilla_archiver_SOURCES = archive/main.c archive/tasks.c archive/tasks.h \
-    archive/tasks_roster.c
+    archive/tasks_roster.c archive/purge.c
 archive_flotilla_archiver_LDADD = $(ARCHIVE_LIBS) $(CORE_LIBS) -lpthread

@@ -8,6 +8,7 @@
  *               /UPTIME AGING ALL OLD   a mark: the goals have all that was committed before. AGING is
  *                                   the time by which files expire. ALL: each database has been named.
  *                                   OLD: a member may run 0.5.0
+ *               !LIFE TXID NAME     erase the name's past (history/purge_point.h)
  *               /end                send what is left, and end
  *   archiver    reached             the archive has this cluster's roster
  *               generation NUMBER   the newest one that it has of that roster
@@ -18,6 +19,7 @@
  *               gap NAME            it has a gap in this database; without a name: in none
  *               ahead TEXT          it has commits that the cluster lacks; without a text: it has none
  *               damaged NAME        this track needs a new base
+ *               purged TEXT|LIFE TXID NAME   that past is erased, but for what the text names
  *               note TEXT           for the log
  *
  * The other voters start it under another name, and get one line, "error" (probe.h):
@@ -98,7 +100,9 @@ static void take_goal(char *line)
 
 static void take_line(char *line)
 {
-    if (strcmp(line, "/end") == 0) {
+    if (line[0] == '!') {
+        tasks_take_purge(line + 1);
+    } else if (strcmp(line, "/end") == 0) {
         all.is_ending = true;
         all.mark_at++;
     } else if (line[0] == '/') {

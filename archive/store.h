@@ -107,6 +107,7 @@ struct store
     struct age_recipients recipients;        /* of the LTX files that it writes; none: they are in clear */
     const struct age_identities *identities; /* borrowed; may be nullptr */
     bool is_writer; /* it removes abandoned partial files, and retries only briefly */
+    bool removes_parts; /* partial files of any age, when it lists their folder */
     bool has_versions; /* an answer of the bucket has named a version of a file */
     void *curl;
     int64_t clock_offset_s; /* how far the server's clock is ahead, once it has refused ours */

@@ -234,7 +234,9 @@ static int list(struct store *s, const struct store_key *key, store_found *found
         bool is_dots = strcmp(name, ".") == 0 || strcmp(name, "..") == 0;
         struct stat st;
 
-        if (is_part && s->is_writer) {
+        if (is_part && s->removes_parts) {
+            rc = unlinkat(dirfd(d), name, 0) == 0 || errno == ENOENT ? FLO_OK : fail_at(s->why, folder);
+        } else if (is_part && s->is_writer) {
             remove_if_abandoned(dirfd(d), name);
         }
         if (is_part || is_dots || strcmp(name, key->name) <= 0) {

@@ -188,6 +188,7 @@ static struct feed_turn begin_turn(struct task *t, struct store *s)
                              .writer = all.writer,
                              .terms = all.terms,
                              .goal = t->goal,
+                             .purge = t->purge,
                              .check = check_due(t, now_at),
                              .mark_us = wall_us() - (now_at - all.mark_at),
                              .horizon_us = all.aging_us + (now_at - all.mark_at) - all.keep_us,
@@ -288,7 +289,7 @@ static int prune_line(struct task *t, struct store *s, unsigned i, bool *is_gone
 {
     struct label label = t->lines[i];
     int64_t before_us = horizon_us(uptime_us()), next_us = NEVER;
-    bool has_expired = label_is_dropped(&label) && label.dropped_us <= before_us;
+    bool has_expired = label_is_dropped(&label) && (label.dropped_us <= before_us || label.life < t->purge.life);
     struct label found = {0};
     struct line l;
     int rc;
@@ -302,7 +303,7 @@ static int prune_line(struct task *t, struct store *s, unsigned i, bool *is_gone
     }
     pthread_mutex_lock(&all.lock);
     *is_gone = rc == FLO_OK && has_expired && i == 0;
-    if (has_expired) {
+    if (has_expired && label.dropped_us <= before_us) {
         note_expiry(&label);
     } else if (label_is_dropped(&label)) {
         next_us = earlier(next_us, label.dropped_us);
@@ -317,7 +318,7 @@ static void forget_first_line(struct task *t)
     all.unlisted_at = earlier(all.unlisted_at, all.mark_at);
 }
 
-static bool may_prune(const struct label *l)
+bool task_may_prune(const struct label *l)
 {
     return l->cluster == 0 ? all.is_heir && label_is_dropped(l)
                            : l->cluster == all.writer.cluster && l->state != LINE_DIVERGED;
@@ -352,10 +353,11 @@ static int keep_task(struct task *t, struct store *s)
 
     t->due_at[KEEPING] = t->prune_us = NEVER;
     rc = t->copy.serial != 0 ? send_copy(t, s) : FLO_OK;
+    rc = rc == FLO_OK && t->is_purging ? task_purge(t, s) : rc;
     for (unsigned i = 0; i < t->n_lines && rc == FLO_OK;) {
         bool is_gone = false;
 
-        if (may_prune(&t->lines[i])) {
+        if (task_may_prune(&t->lines[i])) {
             rc = prune_line(t, s, i, &is_gone);
         }
         if (is_gone) {
@@ -381,7 +383,7 @@ static int64_t retry_at(const struct task *t, enum work kind)
 {
     int64_t now_at = uptime_us();
 
-    return now_at + (kind == SENDING ? RETRY_US : KEEPER_RETRY_US) +
+    return now_at + (kind == SENDING || t->is_purging ? RETRY_US : KEEPER_RETRY_US) +
            earlier((now_at - t->failing_at[kind]) / 8, PATIENCE_US);
 }
 
@@ -582,7 +584,8 @@ static void tell_names(int64_t now_at)
             const struct label *l = &t->lines[k];
 
             describe_loss(t, l, now_at, ahead);
-            if (l->cluster == all.writer.cluster && l->gap_us != 0 && l->gap_us > newest_us) {
+            if (l->cluster == all.writer.cluster && l->gap_us != 0 && l->gap_us > newest_us &&
+                !is_purged(t->purge, l->life, l->n_skips > 0 ? l->skips[l->n_skips - 1].from_txid : 0)) {
                 gap = db_label(t->name);
                 newest_us = l->gap_us;
             }

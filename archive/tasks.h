@@ -3,6 +3,7 @@
  *   main.c          hears the daemon, and has the next turns planned
  *   tasks.c         plans. Its senders run the feeds (feed.h); its keepers do what takes long: whole
  *                   copies, and pruning
+ *   purge.c         erases a name's past, in a keeper's turn
  *   tasks_roster.c  writes the cluster's roster, and checks that the archive is still there
  *
  * Whatever fails is tried again. Times that end in _at are uptimes, so no clock's jump stops work. */
@@ -48,6 +49,8 @@ struct task
     int64_t prune_us;       /* the horizon at which something expires */
     struct track_file copy; /* to be sent; serial 0: none */
     struct line_id copy_line;
+    struct purge_point purge;
+    bool is_purging;
     char name[];
 };
 
@@ -117,6 +120,14 @@ struct task *task_of(const char *db);
 void task_put_line(struct task *t, const struct label *label);
 void tasks_start(void);
 void tasks_plan(void);
+bool task_may_prune(const struct label *l);
+
+/* ---- purge.c; with the lock, which task_purge gives up meanwhile ---- */
+
+void tasks_take_purge(char *line);
+
+/* FLO_BUSY: the feed or the history is not far enough yet. */
+int task_purge(struct task *t, struct store *s);
 
 /* ---- tasks_roster.c ---- */
 

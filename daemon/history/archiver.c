@@ -211,6 +211,10 @@ static void take_line(struct archiver *a, char *line)
         snprintf(a->gap, sizeof a->gap, "%s", rest);
     } else if (strcmp(line, "lost") == 0) {
         note_loss(a, rest);
+    } else if (strcmp(line, "purged") == 0) {
+        char *remains = strsep(&rest, "|");
+
+        purges_hear(&a->history->purges, rest != NULL ? rest : "", remains);
     } else if (strcmp(line, "note") == 0) {
         log_warn("archive_begins_anew", "reason=%s", log_quote(rest));
     }
