@@ -48,6 +48,7 @@ int cmd_transfer(int argc, char **argv);
 int cmd_drain(int argc, char **argv);
 int cmd_create(int argc, char **argv);
 int cmd_drop(int argc, char **argv);
+int cmd_purge(int argc, char **argv);
 int cmd_backup(int argc, char **argv);
 int cmd_cert(int argc, char **argv);
 int cmd_token(int argc, char **argv);

@@ -21,6 +21,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/cmd_drain.c \
     cli/cmd_create.c \
     cli/cmd_drop.c \
+    cli/cmd_purge.c \
     cli/databases.c cli/databases.h \
     cli/backup_copy.c cli/backup_copy.h \
     cli/cmd_cluster_start.c \

@@ -58,6 +58,7 @@ static const struct cli_command commands[] = {
     {"token", "make or revoke a token for the nodes' HTTP port", cmd_token},
     {"create", "make an empty database", cmd_create},
     {"drop", "remove databases from the whole cluster", cmd_drop},
+    {"purge", "erase a database's past from all nodes and the archive", cmd_purge},
     {"flood", "load: many rows at once, on the leader's node", cmd_flood},
     {"burst", "load: rows in bursts, with pauses", cmd_burst},
     {"mixed", "load: create, read, update, delete", cmd_mixed},

@@ -138,6 +138,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/history/copier.c daemon/history/copier.h \
     daemon/history/history.c daemon/history/history.h daemon/history/memo.c daemon/history/memo.h \
     daemon/history/dropped.c daemon/history/dropped.h \
+    daemon/history/purge.c daemon/history/purge.h daemon/history/recorder_purge.c \
     daemon/history/mender.c daemon/history/mender.h daemon/history/recorder_drops.c daemon/history/recorder_mend.c \
     daemon/history/moments.c daemon/history/moments.h \
     daemon/history/recorder.c daemon/history/recorder.h daemon/history/recorder_impl.h \
@@ -197,6 +198,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/http/http_invitation.c \
     daemon/http/http_config.c daemon/http/http_rotation.c \
     daemon/http/http_revoke.c daemon/http/http_token.c daemon/http/visible.c daemon/http/visible.h \
+    daemon/http/http_purge.c \
     daemon/http/arrivals.c daemon/http/arrivals.h \
     daemon/http/listen.c daemon/http/listen.h daemon/http/places.c daemon/http/places.h \
     daemon/http/http.c daemon/http/http.h daemon/http/http_backup.c daemon/http/http_backup_at.c \

@@ -45,6 +45,7 @@ static const struct rule
     {"/_raft/rotation", "POST", {"step=", "to="}},
     {"/_raft/token", NULL, {"name=", "hash=", "secret=", "last_day=", "machines="}},
     {"/_raft/revoke", NULL, {"name"}},
+    {"/_raft/purge", NULL, {"db=", "txid=", "after="}},
     {"/_raft/require-encryption", NULL, {NULL}},
     {"/readyz?program", NULL, {"program="}}, /* without it, /readyz takes any argument */
 };

@@ -489,6 +489,7 @@ static const struct route routes[] = {
     {"/_raft/rotation", "GET, POST", ROLE_ADMIN, NULL, http_rotation},
     {"/_raft/token", "POST", ROLE_ADMIN, NULL, http_token},
     {"/_raft/revoke", "POST", ROLE_ADMIN, NULL, http_revoke},
+    {"/_raft/purge", "GET, POST", ROLE_ADMIN, NULL, http_purge},
     {"/_db/*/backup", SHOW, ROLE_READ, NULL, get_backup},
     {"/_db/*/pages", SHOW, ROLE_READ, NULL, get_pages},
     {"/_db/*/history", SHOW, ROLE_READ, NULL, http_history},

@@ -184,6 +184,8 @@ enum MHD_Result http_invitation(struct http_request *req, const char *path, cons
 enum MHD_Result http_token(struct http_request *req, const char *path, const char *name, const char *method);
 enum MHD_Result http_revoke(struct http_request *req, const char *path, const char *database,
                             const char *method);
+/* http_purge.c */
+enum MHD_Result http_purge(struct http_request *req, const char *path, const char *name, const char *method);
 /* http_resync.c */
 enum MHD_Result http_resync_from(struct node *n, struct MHD_Connection *c,
                                  const struct node_status *s);
