@@ -111,6 +111,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_too_old.py \
     tests/cluster/test_deleted.py \
     tests/cluster/test_drop.py \
+    tests/cluster/test_purge.py \
     tests/cluster/test_changed_offline.py \
     tests/cluster/test_reserve.py \
     tests/cluster/test_users.py \
