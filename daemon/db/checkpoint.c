@@ -41,6 +41,7 @@
 
 #define FOLD_MS 1000
 #define RESTART_TRIES 15
+#define PURGE_TRIES 120 /* readers that overlap need a longer pause of the writers */
 #define RESTART_PAUSE_MS 2
 #define LONG_READER_MS 3000
 
@@ -59,7 +60,7 @@ struct wal_job
 {
     struct job job;
     struct db *db;
-    bool complete, urgent, insist;
+    bool complete, urgent, insist, is_purge;
     bool unread; /* who still reads does without the WAL */
     uint32_t wal_frames;
     struct wal_reader reader; /* is looked for before reader.frame */
@@ -179,7 +180,7 @@ static void restart_run(struct job *job)
     if (r->has_fence) {
         try_restart(j);
     }
-    for (int i = 0; j->insist && j->rc == FLO_BUSY && !j->unread && i < RESTART_TRIES; i++) {
+    for (int i = 0; j->insist && j->rc == FLO_BUSY && !j->unread && i < (j->is_purge ? PURGE_TRIES : RESTART_TRIES); i++) {
         sleep_ms(RESTART_PAUSE_MS);
         try_restart(j);
     }
@@ -253,7 +254,7 @@ static void restart_done(struct job *job)
 
 /* False: not now. A client for which the lock is kept is reading. It would wait for the restart
  * to end, and the restart for its snapshot to end; so the restart follows its commit. */
-static bool restart_post_as(struct db *db, bool is_urgent)
+static bool restart_post_as(struct db *db, bool is_purge)
 {
     struct wal_job *j;
 
@@ -268,14 +269,15 @@ static bool restart_post_as(struct db *db, bool is_urgent)
     }
     /* The snapshot's fsync may be running in the background: one of the two at
      * a time. */
-    j->urgent = is_urgent && db->n_readers == 0;
+    j->is_purge = is_purge;
+    j->urgent = (is_purge || db->wal_frames >= CHECKPOINT_FRAMES_URGENT) && db->n_readers == 0;
     worker_post(&db->worker, &j->job);
     return true;
 }
 
 static bool restart_post(struct db *db)
 {
-    return restart_post_as(db, db->wal_frames >= CHECKPOINT_FRAMES_URGENT);
+    return restart_post_as(db, false);
 }
 
 bool upkeep_restart_wal(struct db *db)

@@ -121,7 +121,8 @@ const char *upkeep_unsynced(const struct upkeep *u);
  * if it is time. */
 void upkeep_wal(struct db *db);
 
-/* Try once to copy and truncate the WAL, however short it is. False: not now. */
+/* Try once to copy and truncate the WAL, however short it is. Readers may make that hold up writes for a quarter of
+ * a second. False: not now. */
 bool upkeep_restart_wal(struct db *db);
 
 /* A checkpoint for a client has ended with rc. The upkeep takes its turn now, because such

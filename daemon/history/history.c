@@ -260,6 +260,7 @@ static void round_done(struct job *job)
     h->node->holds_parcels = h->has_parcel;
     h->is_behind = h->is_behind && h->queue.len > 0;
     h->due_us = round->plan.due_us;
+    round->status.n_shortened = round->knows_purges ? round->status.n_shortened : 0;
     if (h->is_on) {
         log_changes(&h->status, &round->status);
     }
@@ -320,6 +321,7 @@ static void begin_round(struct history *h)
     round->index = h->node->replayed ? raft_last_applied(&h->node->raft) : 0;
     round->is_returning = h->is_returning;
     round->knows_gaps = knows_gaps(h);
+    round->knows_purges = h->purges.has_read;
     round->syncs = h->wants_sync;
     round->asks_again = asks_again(h);
     h->ask_at = round->asks_again ? uv_now(h->node->loop) + ASK_AGAIN_MS : h->ask_at;

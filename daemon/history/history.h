@@ -46,6 +46,7 @@ struct round
     uint64_t index;    /* of raft's log; all entries up to it are in this round or an earlier one */
     bool is_returning, asks_again, syncs;
     bool knows_gaps; /* it finds all that this node has missed before it started */
+    bool knows_purges; /* else a purged track seems to be shortened */
     struct recorder_plan plan;
     struct history_status status;
 };

@@ -26,6 +26,7 @@
 #define STEP_MS 100
 #define HURRY_MS 500
 #define IDLE_MS 10000
+#define WAL_DOUBLINGS 3
 #define REPORT_MS 86400000
 
 enum step { STEP_REPLICA = 1, STEP_HISTORY = 2, STEP_LOG = 4, STEP_LOOK = 8, ALL_STEPS = 15 };
@@ -40,6 +41,7 @@ struct purge
     bool is_archived;
     uint32_t wal_frames;   /* when last seen; fewer show that the WAL was truncated */
     uint64_t wal_at;       /* uv_now() of the next attempt */
+    unsigned n_doublings;  /* of the pause between attempts */
     uint64_t report_until; /* uv_now(); 0: there is no report */
     char *remains, *archive_remains; /* owned; NULL: nothing */
     char letters[];
@@ -173,7 +175,7 @@ static bool take_order(struct purges *all, const struct registry_entry *e)
         point.life = history_life(row);
     }
     /* An order beyond the present is of another log, and would take the present. */
-    if ((p != nullptr && p->index == e->index) || !db_name_valid(name) || (!n->replayed && e->index > all->done_index) ||
+    if ((p != nullptr && p->index == e->index) || !db_name_valid(name) ||
         (row != nullptr && is_purged(point, history_life(row), history_txid(row)))) {
         return true;
     }
@@ -189,7 +191,7 @@ static bool take_order(struct purges *all, const struct registry_entry *e)
     p->steps = e->index > all->done_index ? ALL_STEPS : registry_find(n, report_key(name, n->settings.id, key)) != nullptr ? STEP_LOOK : 0;
     p->report_until = p->steps != 0 ? uv_now(n->loop) + REPORT_MS : 0;
     p->is_told = p->is_archived = false;
-    p->wal_frames = 0;
+    p->wal_at = p->wal_frames = p->n_doublings = 0;
     return true;
 }
 
@@ -220,7 +222,8 @@ static const char *empty_replica(struct node *n, struct purge *p)
     }
     p->wal_frames = db->wal_frames;
     if (uv_now(n->loop) >= p->wal_at && upkeep_restart_wal(db)) {
-        p->wal_at = uv_now(n->loop) + CHECKPOINT_RETRY_MS;
+        p->wal_at = uv_now(n->loop) + ((uint64_t)CHECKPOINT_RETRY_MS << p->n_doublings);
+        p->n_doublings += p->n_doublings < WAL_DOUBLINGS;
     }
     return "has not truncated the WAL: end any read transaction or backup that holds it";
 }
@@ -390,7 +393,7 @@ static void step(struct purges *all)
         struct purge *p = all->list.items[i];
 
         p->is_told = p->is_told || history_purge(n->history, p->name, p->point);
-        if (!n->replayed || p->report_until == 0) {
+        if (p->report_until == 0) {
             continue;
         }
         if (p->steps == 0 && now >= p->report_until) {
@@ -418,7 +421,10 @@ void purges_tick(struct purges *all)
     const struct registry_entry *e;
     bool has_all = true;
 
-    if (all->version != n->registry->version || all->was_replayed != n->replayed || all->leader != n->view.id) {
+    if (!n->replayed) {
+        return;
+    }
+    if (!all->has_read || all->version != n->registry->version || all->leader != n->view.id) {
         for (size_t at = 0; (e = registry_table_next(registry_current(n), ORDERS, &at)) != nullptr;) {
             has_all &= take_order(all, e);
         }
@@ -426,7 +432,7 @@ void purges_tick(struct purges *all)
             return;
         }
         all->version = n->registry->version;
-        all->was_replayed = n->replayed;
+        all->has_read = true;
         all->leader = n->view.id;
         all->step_at = 0;
     }
@@ -464,7 +470,7 @@ void purges_init(struct purges *all, struct node *n)
 {
     char text[32];
 
-    *all = (struct purges){.node = n, .version = UINT64_MAX};
+    *all = (struct purges){.node = n};
     if (dirfile_read(n->settings.dir, DONE_FILE, text, sizeof text) == FLO_OK) {
         all->done_index = strtoull(text, nullptr, 10);
     }

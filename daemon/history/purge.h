@@ -34,8 +34,8 @@ struct purges
     struct node *node;
     struct name_list list; /* owned; one for each order that was seen */
     uint64_t version;      /* of the registry, when it was last read */
-    bool was_replayed;     /* then */
     uint32_t leader;       /* then */
+    bool has_read;
     uint64_t step_at, hurry_at; /* uv_now() */
     uint64_t done_index;        /* as in raft/purged */
     uint64_t log_index;         /* of the last order that the journal's new file is for; 0: none is under way */
