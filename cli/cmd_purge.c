@@ -43,8 +43,9 @@ static const char usage[] =
 /* Full-text indexes and ANALYZE's samples keep deleted values in rows of their own. */
 static const char clean_up[] =
     "WITH t AS (SELECT name, rootpage FROM sqlite_schema WHERE type = 'table') "
-    "SELECT iif(rootpage, 'ANALYZE', printf('INSERT INTO \"%w\"(\"%w\") VALUES (''optimize'')', name, name)) FROM t AS v "
-    "WHERE name = 'sqlite_stat4' OR NOT rootpage AND EXISTS (SELECT 1 FROM t WHERE name IN (v.name || '_segdir', v.name || '_idx'))";
+    "SELECT iif(rootpage, 'ANALYZE', printf('INSERT INTO \"%w\"(\"%w\") VALUES (''optimize'')', name, name)) "
+    "FROM t AS v WHERE name = 'sqlite_stat4' "
+    "OR NOT rootpage AND EXISTS (SELECT 1 FROM t WHERE name IN (v.name || '_segdir', v.name || '_idx'))";
 
 static int add_statement(void *script, int n, char **values, char **names)
 {
@@ -60,10 +61,11 @@ static bool vacuum(const char *path, const char *label, unsigned timeout_s)
     sqlite3_str *script = sqlite3_str_new(nullptr);
     sqlite3 *db = nullptr;
     char error[256] = "";
-    bool ok = load_extension(error, sizeof error) && sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, nullptr) == SQLITE_OK &&
+    bool ok = load_extension(error, sizeof error) &&
+              sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, nullptr) == SQLITE_OK &&
               sqlite3_busy_timeout(db, (int)timeout_s * 1000) == SQLITE_OK &&
-              sqlite3_exec(db, "PRAGMA flotilla_pipeline = off; PRAGMA flotilla_read = linearizable; PRAGMA secure_delete = ON",
-                           nullptr, nullptr, nullptr) == SQLITE_OK &&
+              sqlite3_exec(db, "PRAGMA flotilla_pipeline = off; PRAGMA flotilla_read = linearizable;"
+                               "PRAGMA secure_delete = ON", nullptr, nullptr, nullptr) == SQLITE_OK &&
               sqlite3_exec(db, clean_up, add_statement, script, nullptr) == SQLITE_OK;
 
     sqlite3_str_appendall(script, "VACUUM");
@@ -129,7 +131,10 @@ static int report(json_t *answer, const struct args *a)
         long long id = json_number(place, "node_id", 0);
 
         if (strcmp(json_text(place, "state", ""), "done") != 0) {
-            complain(id != 0 ? "node %lld: %s" : "the archive%.0lld: %s", id, json_text(place, "message", "?"));
+            char node[32];
+
+            snprintf(node, sizeof node, "node %lld", id);
+            complain("%s: %s", id != 0 ? node : "the archive", json_text(place, "message", "?"));
         }
     }
     if (!is_done) {
@@ -139,7 +144,8 @@ static int report(json_t *answer, const struct args *a)
 }
 
 /* `order` is repeated until the cluster has it, and then `route` until all have reported. */
-static int purge(struct fetch *f, const struct args *a, char **http, const char *route, const char *order, unsigned timeout_s)
+static int purge(struct fetch *f, const struct args *a, char **http, const char *route, const char *order,
+                 unsigned timeout_s)
 {
     uint64_t deadline = now_ms() + 1000ull * timeout_s;
     unsigned long long index = 0;
@@ -154,7 +160,8 @@ static int purge(struct fetch *f, const struct args *a, char **http, const char 
             answer = json_incref(f->json);
             index = strtoull(json_text(answer, "order", "0"), nullptr, 10);
         }
-    } while ((answer == nullptr || count(answer, "waiting") > 0) && f->code / 100 != 4 && f->code != 500 && now_ms() < deadline);
+    } while ((answer == nullptr || count(answer, "waiting") > 0) && f->code / 100 != 4 && f->code != 500 &&
+             now_ms() < deadline);
     if (answer == nullptr && f->code == 202) {
         complain("the cluster has not confirmed the order: see 'flotilla status', and run this again");
         return CLI_TIMEOUT;
@@ -172,13 +179,12 @@ static bool may_begin(const struct fetch *f, const struct args *a, const char *d
 
     if (!exists && !import_knows(dir, name) && strcmp(json_text(f->json, "order", "0"), "0") == 0 &&
         strncmp(a->words[0], "./", 2) != 0) {
-        complain("there is no database %s, and no history of one here; if it was dropped, name its file: %s", a->words[0],
-                 db_exact(name, exact));
+        complain("there is no database %s, and no history of one here; if it was dropped, name its file: %s",
+                 a->words[0], db_exact(name, exact));
         return false;
     }
-    question = format(exists ? "This erases the past of %s on all nodes and in the archive: no earlier moment can be restored."
-                             : "This erases the dropped database %s on all nodes and in the archive: it cannot be restored.",
-                      db_label(name));
+    question = format("This erases %s %s on all nodes and in the archive, for good.",
+                      exists ? "the past of" : "the dropped database", db_label(name));
     if (!a->yes && !isatty(STDIN_FILENO)) {
         complain("%s Add --yes to confirm", question);
     } else if (!a->yes) {
@@ -189,7 +195,8 @@ static bool may_begin(const struct fetch *f, const struct args *a, const char *d
     return agrees;
 }
 
-static int purge_name(const struct args *a, char **http, const char *dir, const char *name, bool vacuums, unsigned timeout_s)
+static int purge_name(const struct args *a, char **http, const char *dir, const char *name, bool vacuums,
+                      unsigned timeout_s)
 {
     char exact[DB_EXACT_MAX + 1], path[DB_PATH_BYTES], txid[32] = "";
     char *encoded = url_encode(db_exact(name, exact)), *route = format("/_raft/purge?db=%s", encoded), *order;
@@ -230,19 +237,22 @@ int cmd_purge(int argc, char **argv)
     unsigned timeout_s = TIMEOUT_S;
     json_t *sync = nullptr;
     struct args a;
-    int rc = args_parse_with(&a, own, argc, argv, ARG_ONE_WORD | ARG_DATABASE | ARG_YES | ARG_WHERE | ARG_NODE | ARG_TIMEOUT | ARG_OUTPUT,
+    int rc = args_parse_with(&a, own, argc, argv,
+                             ARG_ONE_WORD | ARG_DATABASE | ARG_YES | ARG_WHERE | ARG_NODE | ARG_TIMEOUT | ARG_OUTPUT,
                              "purge", usage);
 
     if (rc != -1) {
         return rc;
     }
     args_place_database(&a, 0);
-    rc = databases_check_text("purge", a.words[0]) && own_sqlite_choose(&a) ? args_timeout(&a, "purge", &timeout_s) : CLI_USAGE;
+    if (!databases_check_text("purge", a.words[0]) || !own_sqlite_choose(&a)) {
+        return CLI_USAGE;
+    }
+    rc = args_timeout(&a, "purge", &timeout_s);
     rc = rc != CLI_OK ? rc : import_find_node(&a, &dir);
     rc = rc != CLI_OK ? rc : leader_find(&a, &http, &sync);
-    if (rc == CLI_OK) {
-        rc = import_name(dir, a.words[0], true, name) ? purge_name(&a, &http, dir, name, !skips_vacuum, timeout_s) : CLI_REFUSED;
-    }
+    rc = rc == CLI_OK && !import_name(dir, a.words[0], true, name) ? CLI_REFUSED : rc;
+    rc = rc != CLI_OK ? rc : purge_name(&a, &http, dir, name, !skips_vacuum, timeout_s);
     json_decref(sync);
     free(http);
     free(dir);

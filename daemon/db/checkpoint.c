@@ -175,12 +175,13 @@ static void restart_run(struct job *job)
 {
     struct wal_job *j = (struct wal_job *)job;
     struct replica *r = &j->db->replica;
+    int tries = j->is_purge ? PURGE_TRIES : RESTART_TRIES;
 
     j->rc = FLO_BUSY;
     if (r->has_fence) {
         try_restart(j);
     }
-    for (int i = 0; j->insist && j->rc == FLO_BUSY && !j->unread && i < (j->is_purge ? PURGE_TRIES : RESTART_TRIES); i++) {
+    for (int i = 0; j->insist && j->rc == FLO_BUSY && !j->unread && i < tries; i++) {
         sleep_ms(RESTART_PAUSE_MS);
         try_restart(j);
     }

@@ -106,7 +106,8 @@ bool parcels_has_any(const struct parcels *p, const char *db, uint64_t txid, uin
 {
     const struct kept_parcel *k = p->list;
 
-    while (k != NULL && !(strcmp(k->db, db) == 0 && (k->txid <= txid || (kept_is_named(k) && k->named.index <= index)))) {
+    while (k != NULL &&
+           !(strcmp(k->db, db) == 0 && (k->txid <= txid || (kept_is_named(k) && k->named.index <= index)))) {
         k = k->next;
     }
     return k != NULL;

@@ -538,7 +538,8 @@ void history_distrust(struct history *h, const char *db, uint32_t serial)
 bool history_purge(struct history *h, const char *db, struct purge_point point)
 {
     if (h->is_running) {
-        put(h, (struct item){.kind = ITEM_PURGE, .entry.life = point.life, .position.txid = point.txid}, db, strlen(db) + 1);
+        put(h, (struct item){.kind = ITEM_PURGE, .entry.life = point.life, .position.txid = point.txid}, db,
+            strlen(db) + 1);
         h->is_urgent = true;
     }
     return h->is_running;

@@ -79,16 +79,18 @@ void purge_explain(const struct node *n, const char *db, char why[MOMENT_WHY_BYT
 {
     struct purge_point point;
 
-    if (purge_find(n, db, &point) != 0) {
-        add_reason(why, FLO_OK, point.txid > 0 ? "; 'flotilla purge' has erased the past up to transaction %" PRIu64
-                                               : "; 'flotilla purge' has erased the earlier databases of this name", point.txid);
+    if (purge_find(n, db, &point) != 0 && point.txid > 0) {
+        add_reason(why, FLO_OK, "; 'flotilla purge' has erased the past up to transaction %" PRIu64, point.txid);
+    } else if (point.life != LIFE_UNKNOWN) {
+        add_reason(why, FLO_OK, "; 'flotilla purge' has erased the earlier databases of this name");
     }
 }
 
 int purge_order(struct node *n, const char *db, const uint64_t *txid, uint64_t after)
 {
     const struct db_row *row = catalog_find(n->catalog, db);
-    struct purge_point was, point = {row != nullptr ? history_life(row) : n->raft.last_applied + 1, txid != nullptr ? *txid : 0};
+    struct purge_point was, point = {row != nullptr ? history_life(row) : n->raft.last_applied + 1,
+                                     txid != nullptr ? *txid : 0};
     uint64_t index = purge_find(n, db, &was);
     char key[REGISTRY_KEY_MAX + 1], value[80];
 
@@ -171,7 +173,8 @@ static bool take_order(struct purges *all, const struct registry_entry *e)
     struct purge_point point;
 
     parse_point(e->value, &point);
-    if (row != nullptr && point.txid > 0 && history_life(row) < e->index && life_may_equal(history_life(row), point.life)) {
+    if (row != nullptr && point.txid > 0 && history_life(row) < e->index &&
+        life_may_equal(history_life(row), point.life)) {
         point.life = history_life(row);
     }
     /* An order beyond the present is of another log, and would take the present. */
@@ -181,14 +184,21 @@ static bool take_order(struct purges *all, const struct registry_entry *e)
     }
     if (p == nullptr) {
         p = calloc(1, sizeof *p + strlen(name) + 1);
-        if (p == nullptr || (p->name = memcpy(p->letters, name, strlen(name) + 1), !name_list_add(&all->list, p))) {
+        if (p == nullptr) {
+            return false;
+        }
+        p->name = memcpy(p->letters, name, strlen(name) + 1);
+        if (!name_list_add(&all->list, p)) {
             free(p);
             return false;
         }
     }
     p->index = e->index;
     p->point = point;
-    p->steps = e->index > all->done_index ? ALL_STEPS : registry_find(n, report_key(name, n->settings.id, key)) != nullptr ? STEP_LOOK : 0;
+    p->steps = e->index > all->done_index ? ALL_STEPS : 0;
+    if (registry_find(n, report_key(name, n->settings.id, key)) != nullptr) {
+        p->steps |= STEP_LOOK; /* the report is kept up */
+    }
     p->report_until = p->steps != 0 ? uv_now(n->loop) + REPORT_MS : 0;
     p->is_told = p->is_archived = false;
     p->wal_at = p->wal_frames = p->n_doublings = 0;
@@ -206,18 +216,16 @@ static const char *empty_replica(struct node *n, struct purge *p)
     if (db_leaving(n, p->name) != nullptr || !n->new_files->is_swept) {
         return "has not yet removed the files of dropped databases";
     }
-    if (db == nullptr) {
-        return parcels_has_any(n->parcels, p->name, UINT64_MAX, p->index) ? "still has a large transaction in parcels/" : nullptr;
-    }
-    if (db->state != DB_IS_GOOD || is_purged(p->point, history_life(db->row), db->applied.txid)) {
+    if (db != nullptr && (db->state != DB_IS_GOOD || is_purged(p->point, history_life(db->row), db->applied.txid))) {
         p->wal_frames = 0;
         return "has no current replica: it is behind, drained or being repaired";
     }
-    if (parcels_has_any(n->parcels, p->name, p->point.txid, p->index)) {
+    if (parcels_has_any(n->parcels, p->name, db != nullptr ? p->point.txid : UINT64_MAX, p->index)) {
         return "still has a large transaction in parcels/";
     }
     db_path(wal, n->settings.dir, p->name, "-wal");
-    if (!db->checkpoint_failing && (db->wal_frames < p->wal_frames || stat(wal, &st) != 0 || st.st_size <= WAL_HEADER_BYTES)) {
+    if (db == nullptr || (!db->checkpoint_failing &&
+                          (db->wal_frames < p->wal_frames || stat(wal, &st) != 0 || st.st_size <= WAL_HEADER_BYTES))) {
         return nullptr;
     }
     p->wal_frames = db->wal_frames;

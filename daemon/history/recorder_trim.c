@@ -94,7 +94,8 @@ static void find_since(struct book *b, const struct track *all)
     }
     b->since_us = 0;
     b->has_gap = false;
-    b->is_cut = t.n > 0 && t.n == all->n && (b->was_cut || (!track_begins_run(t.files) && b->purge.life != t.files->life));
+    b->is_cut = t.n > 0 && t.n == all->n &&
+                (b->was_cut || (!track_begins_run(t.files) && b->purge.life != t.files->life));
     for (size_t i = 0; i < t.n && b->since_us == 0; i++) {
         const struct track_file *f = &t.files[i];
 

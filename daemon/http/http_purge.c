@@ -72,8 +72,9 @@ static json_t *purge_json(const struct node *n, const char *db)
         json_decref(places);
         return nullptr;
     }
-    return json_pack("{s:s, s:b, s:o, s:o, s:o}", "database", db_label(db), "exists", catalog_find(n->catalog, db) != nullptr,
-                     "order", json_sprintf("%" PRIu64, order), "txid", json_sprintf("%" PRIu64, point.txid), "places", places);
+    return json_pack("{s:s, s:b, s:o, s:o, s:o}", "database", db_label(db),
+                     "exists", catalog_find(n->catalog, db) != nullptr, "order", json_sprintf("%" PRIu64, order),
+                     "txid", json_sprintf("%" PRIu64, point.txid), "places", places);
 }
 
 enum MHD_Result http_purge(struct http_request *req, const char *path, const char *name, const char *method)
