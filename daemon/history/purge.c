@@ -22,7 +22,7 @@
 #include "daemon/raft/backend.h"
 
 #define ORDERS "purge/"
-#define DONE_FILE "raft/purged"
+#define DONE_FILE "purged" /* in raft/ */
 #define STEP_MS 100
 #define HURRY_MS 500
 #define IDLE_MS 10000
@@ -316,7 +316,7 @@ static void job_run(struct job *job)
     if (all->looked == nullptr) {
         snprintf(path, sizeof path, "%" PRIu64 "\n", all->saved_index);
         snprintf(flat, sizeof flat, "%s/raft", dir);
-        (void)dirfile_write(flat, DONE_FILE + strlen("raft/"), path); /* else the next start repeats them */
+        (void)dirfile_write(flat, DONE_FILE, path); /* else the next start repeats them */
         return;
     }
     moments_forget(&all->node->history->moments, all->looked->name);
@@ -479,7 +479,7 @@ void purges_init(struct purges *all, struct node *n)
     char text[32];
 
     *all = (struct purges){.node = n};
-    if (dirfile_read(n->settings.dir, DONE_FILE, text, sizeof text) == FLO_OK) {
+    if (dirfile_read(n->settings.dir, "raft/" DONE_FILE, text, sizeof text) == FLO_OK) {
         all->done_index = strtoull(text, nullptr, 10);
     }
 }

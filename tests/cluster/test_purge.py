@@ -110,6 +110,7 @@ class TestPurge(PurgeTest):
         self.assertEqual(site.words_at("app", site.add("app", "last"), away), ["kept", "last"])
         self.assertEqual([d["database"] for d in self.listing()], ["app"])
         self.read_archive("history", "--verify")
+        self.assert_no_alarm(site)
 
     def test_it_names_what_it_cannot_erase(self):
         site = self.site(archives=False, history="0")

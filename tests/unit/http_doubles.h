@@ -173,6 +173,29 @@ bool moments_post(struct node *n, struct job *job)
     abort();
 }
 
+uint64_t purge_find(const struct node *n, const char *db, struct purge_point *out)
+{
+    (void)n, (void)db;
+    *out = (struct purge_point){};
+    return 0;
+}
+
+int purge_order(struct node *n, const char *db, const uint64_t *txid, uint64_t after)
+{
+    (void)n, (void)txid, (void)after;
+    if (!db_name_valid(db)) {
+        abort();
+    }
+    return FLO_NOTLEADER;
+}
+
+enum purge_state purge_report(const struct node *n, const char *db, uint32_t id, const char **text)
+{
+    (void)n, (void)db, (void)id;
+    *text = "";
+    return PURGE_WAITING;
+}
+
 int programs_status(const struct node *n, struct node_status *s)
 {
     (void)n;
