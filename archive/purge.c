@@ -82,7 +82,7 @@ static int erase_line(const struct line *l, const struct label *label, struct er
         rc = line_list(l, LEVEL_WHOLE, 0, &copies);
         if (copies.n > 0) {
             snprintf(e->remains, sizeof e->remains, "keeps the folder %.200s, which is another cluster's or has "
-                     "commits that this one lost; delete it unless you need it", l->name);
+                     "commits that this one lost; look into it, and move it out of the archive", l->name);
             *strchrnul(e->remains, '|') = '\0'; /* it ends this text in the line for the daemon */
         }
         line_files_close(&copies);

@@ -37,7 +37,7 @@ static const char usage[] =
     "  -o, --output F   table (default) or json\n"
     "\n"
     "Exit code 0 when all members and the archive have confirmed, 1 if refused or if\n"
-    "something remains that you must delete, 3 if no node answers, 4 if some have not\n"
+    "something remains for you to remove, 3 if no node answers, 4 if some have not\n"
     "confirmed yet. They go on by themselves, and it is safe to run this again.\n";
 
 /* Full-text indexes and ANALYZE's samples keep deleted values in rows of their own. */

@@ -299,7 +299,7 @@ static void find_kept(struct purges *all, const char *folder, const char *kept, 
             (has_logs && strncmp(e->d_name, "raft.", 5) == 0 && db_node_file(e->d_name) &&
              fstatat(dirfd(d), e->d_name, &st, 0) == 0 && S_ISDIR(st.st_mode))) {
             snprintf(all->found + n, sizeof all->found - n, "%s %s/%s",
-                     n > 0 ? "," : "keeps what was set aside; delete it unless you need it:", folder, e->d_name);
+                     n > 0 ? "," : "keeps what was set aside, perhaps the last copy of some rows; look into it, and move it off the node:", folder, e->d_name);
         }
     }
     if (d != nullptr) {
