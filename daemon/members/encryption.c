@@ -70,7 +70,7 @@ static bool is_open(const struct node *n)
            (s->insecure || !address_is_loopback(members_port(s)) || !address_is_loopback(s->http));
 }
 
-/* Made by a release that let strangers in without being asked to? */
+/* Made by a release whose nodes could run as different users, or behind tunnels? */
 static bool is_old_installation(const struct node *n)
 {
     char path[DIRFILE_PATH_BYTES];
@@ -83,7 +83,7 @@ int encryption_check(struct node *n)
 {
     const struct settings *s = &n->settings;
 
-    if (!is_open(n) || s->insecure || is_old_installation(n)) {
+    if (!is_open(n) || s->insecure) {
         return FLO_OK;
     }
     snprintf(n->errmsg, sizeof n->errmsg,
