@@ -138,6 +138,7 @@ static void prepare(struct stream *s, const char *path)
 static const char *usual_reason(long code)
 {
     return code == 409   ? "it is already past that transaction"
+           : code == 401 || code == 403 ? "use sudo, or a token that may read"
            : code == 404 ? "it does not have the database"
            : code == 503 ? "it did not reach that transaction in time, or is busy"
                          : "no reason given";

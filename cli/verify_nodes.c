@@ -319,7 +319,22 @@ static int look_for_repairs(struct verify *v, struct database *d)
     return rc;
 }
 
-/* CLI_OK: judged; is_different() says how. CLI_TIMEOUT, CLI_UNREACHABLE: not,
+/* Asking again would not give the user more rights. Complains. */
+static bool is_refused(const struct verify *v, const struct database *d)
+{
+    for (unsigned i = 0; i < v->t.n; i++) {
+        const struct stream_answer *a = &d->answer[i];
+
+        if (a->code == 401 || a->code == 403) {
+            complain("verify: %s was not compared, because node %lld does not let you read it%s%s", db_label(d->name),
+                     v->id[i], a->error[0] != '\0' ? ": " : "", a->error);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* CLI_OK: judged; is_different() says how. CLI_TIMEOUT, CLI_UNREACHABLE, CLI_REFUSED: not,
  * and no contradiction was seen. */
 static int judge_database(struct verify *v, struct database *d)
 {
@@ -343,6 +358,9 @@ static int judge_database(struct verify *v, struct database *d)
         /* The rate is known, or nobody seems to write. */
         if ((!first || agree(v, d)) && compare(v, d)) {
             return look_for_repairs(v, d);
+        }
+        if (is_refused(v, d)) {
+            return is_different(d) ? CLI_OK : CLI_REFUSED;
         }
         if (!first && now_ms() >= deadline) {
             d->differ = has_unrepaired_page(v, d);
@@ -590,6 +608,10 @@ int verify_nodes(const struct args *a, json_t **databases)
         v.streams = must(curl_multi_init());
         rc = judge_all(&v, names, *databases);
         curl_multi_cleanup(v.streams);
+    }
+    if (rc == CLI_REFUSED && json_array_size(*databases) == 0) { /* an empty list would say that there is no database */
+        json_decref(*databases);
+        *databases = NULL;
     }
     if (rc == CLI_UNREACHABLE) {
         targets_blame_source(&v.t);
