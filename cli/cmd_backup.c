@@ -10,6 +10,7 @@
 
 #include "cli/backup_copy.h"
 #include "cli/databases.h"
+#include "cli/layout.h"
 #include "cli/own_sqlite.h"
 #include "cli/status_databases.h"
 #include "cli/targets.h"
@@ -115,7 +116,7 @@ static char *replica_here(const char *home, json_t *status, const char *db)
     dir = format("%s/node%lld", home, json_number(status, "node_id", 0));
     db_path(path, dir, key, "");
     free(dir);
-    if (access(path, F_OK) != 0) {
+    if (layout_has_node(home) || access(path, F_OK) != 0) {
         db_path(path, home, key, "");
     }
     return format("%s", path);

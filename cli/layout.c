@@ -10,6 +10,7 @@
 
 #include "cli/files.h"
 #include "cli/trusted.h"
+#include "core/db_place.h"
 #include "core/dirfile.h"
 #include "core/home_record.h"
 
@@ -57,6 +58,9 @@ int layout_read(struct layout *l, const char *dir, const char *option)
         complain("the node in %s has left its cluster: a new one needs an empty directory", dir);
         return CLI_USAGE;
     }
+    if (layout_is_for_databases(dir)) {
+        return -1;
+    }
     path = format("%s/cluster.json", dir);
     if (access(path, R_OK) == 0) {
         int fd = trusted_open(path, option);
@@ -96,10 +100,29 @@ static bool has_file(const char *dir, const char *name)
     return yes;
 }
 
+bool layout_has_node(const char *dir)
+{
+    return has_file(dir, IDENTITY_FILE);
+}
+
+bool layout_is_for_databases(const char *dir)
+{
+    char real[PATH_MAX + 1];
+
+    /* No database can have that name, so somebody has started a cluster there. */
+    return realpath(dir, real) != NULL && db_below_node(strcat(real, "/")) != NULL &&
+           (layout_has_node(dir) || !has_file(dir, "node1/" IDENTITY_FILE));
+}
+
+bool layout_has_settings(const char *dir)
+{
+    return has_file(dir, SETTINGS_FILE) && !has_file(dir, SETTINGS_FILE "-pos") && !has_file(dir, SETTINGS_FILE "/");
+}
+
 bool layout_is_node(const char *dir)
 {
-    return dir != NULL && has_file(dir, SETTINGS_FILE) && has_file(dir, "flotillad.log") &&
-           !has_file(dir, "cluster.json");
+    return dir != NULL && layout_has_settings(dir) && has_file(dir, "flotillad.log") &&
+           (layout_has_node(dir) || !has_file(dir, "cluster.json"));
 }
 
 const char *layout_option(const char *named)

@@ -37,6 +37,15 @@ int layout_write(const struct layout *l);
 /* Is it instead the directory of one node that `init` or `join` has set up? False for NULL. */
 bool layout_is_node(const char *dir);
 
+/* Is it the directory of a node, however that was set up? */
+bool layout_has_node(const char *dir);
+
+/* Is it that, or a folder below? A file there may be a database, whatever its name suggests. */
+bool layout_is_for_databases(const char *dir);
+
+/* Has it a SETTINGS_FILE that is no database, nor a folder of them? */
+bool layout_has_settings(const char *dir);
+
 /* That option for the value of --dir, which is NULL if it was not given. */
 const char *layout_option(const char *named);
 

@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cli/layout.h"
 #include "cli/route.h"
 #include "cli/trusted.h"
 #include "core/address.h"
@@ -239,7 +240,7 @@ static void correct_own(struct targets *t, const config_t *c, const char *dir)
 void own_node_use_settings(struct targets *t, const char *dir)
 {
     char error[TEXTFILE_ERROR_BYTES], *file = format("%s/" SETTINGS_FILE, dir);
-    int fd = access(file, R_OK) == 0 ? trusted_open(file, NULL) : -1;
+    int fd = layout_has_settings(dir) && access(file, R_OK) == 0 ? trusted_open(file, NULL) : -1;
     char *text = fd >= 0 ? textfile_read(file, true, error) : NULL;
     config_t c;
 

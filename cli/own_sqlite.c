@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "cli/layout.h"
 #include "cli/own_node.h"
 #include "cli/trusted.h"
 #include "core/textfile.h"
@@ -20,7 +21,7 @@ static char *find_settings(const struct args *a)
     const char *named = a->dir != NULL ? a->dir : a->socket, *dir = named != NULL ? named : ".";
     char *file = format("%s/" SETTINGS_FILE, dir);
 
-    if (own_node_is(dir) && access(file, F_OK) == 0 && (named != NULL || own_node_config() == NULL)) {
+    if (own_node_is(dir) && layout_has_settings(dir) && (named != NULL || own_node_config() == NULL)) {
         return file;
     }
     free(file);

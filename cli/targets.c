@@ -83,7 +83,7 @@ static int targets_of_place(struct targets *t)
         return -1;
     }
     for (unsigned i = 0; i < 2 && rc == -1; i++) {
-        rc = targets_of_dir(t, dirs[i], "--dir");
+        rc = layout_is_for_databases(dirs[i]) && !layout_has_node(dirs[i]) ? -1 : targets_of_dir(t, dirs[i], "--dir");
         if (rc != -1) {
             t->source = format("%s", i == 0 ? "this directory" : dirs[i]);
         }

@@ -182,7 +182,9 @@ int setup_remove(const struct setup *s, const char *const *patterns)
     }
     while (rc == CLI_OK && (e = readdir(d)) != NULL) {
         for (const char *const *p = patterns; *p != NULL; p++) {
-            if (db_node_file(e->d_name) && fnmatch(*p, e->d_name, 0) == 0 && unlinkat(s->lock, e->d_name, 0) != 0) {
+            /* guest.key.db is a database, and guest.key.db-wal has its rows. */
+            if (db_node_file(e->d_name) && strstr(e->d_name, ".db") == NULL && fnmatch(*p, e->d_name, 0) == 0 &&
+                unlinkat(s->lock, e->d_name, 0) != 0) {
                 complain("%s/%s cannot be removed: %s", s->dir, e->d_name, strerror(errno));
                 rc = CLI_REFUSED;
             }

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "core/db_name.h"
 #include "core/parcel.h"
 #include "daemon/base/log.h"
 
@@ -16,7 +17,7 @@
 static bool is_private(const char *name, const struct stat *st)
 {
     if (S_ISDIR(st->st_mode)) {
-        return strcmp(name, "raft") == 0 || fnmatch("raft.*", name, 0) == 0 ||
+        return strcmp(name, "raft") == 0 || (fnmatch("raft.*", name, 0) == 0 && db_node_file(name)) ||
                strcmp(name, PARCEL_DIRECTORY) == 0;
     }
     /* A database's own name may have ".db.kept-" in it, too. */

@@ -1,5 +1,6 @@
 /* A database's struct db comes and goes, and its row stays; see catalog.h. */
 #include <assert.h>
+#include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -160,6 +161,11 @@ int db_cluster_takes(const struct node *n, const char *name, unsigned more, cons
         *why = count >= CATALOG_MAX ? "a cluster can have at most 400,000 databases"
                                     : "max-databases is reached";
         return FLO_TOOBIG;
+    }
+    /* These names stay valid, since a cluster may have them. */
+    if (!db_name_is_plain(name) && fnmatch("flotillad.@(conf|log|pid)?(.new)?(/*)", db_label(name), FNM_EXTMATCH) == 0) {
+        *why = "that name is reserved for the daemon's settings, log or pid file";
+        return FLO_INVALID;
     }
     *why = "its path conflicts with another database's: the same name would be "
            "both a file and a folder";

@@ -263,7 +263,7 @@ static void watch(struct tree *t, const char *folder, const char *path)
 
 static void see_disowned_log(struct walk *w, const char *folder)
 {
-    struct sighting *s = fnmatch("raft.disowned-*", folder, FNM_PATHNAME) == 0 ? note(w, SEEN_LOG, folder) : NULL;
+    struct sighting *s = fnmatch("raft.disowned-*", folder, FNM_PATHNAME) == 0 && db_node_file(folder) ? note(w, SEEN_LOG, folder) : NULL;
     struct stat st;
 
     if (s != NULL) {
