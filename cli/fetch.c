@@ -1,12 +1,14 @@
 /* HTTP requests to nodes through libcurl's multi interface; see fetch.h. */
 #include "cli/fetch.h"
 
+#include <errno.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "cli/cli.h"
+#include "cli/local_socket.h"
 #include "cli/login.h"
 #include "core/handshake.h"
 #include "core/plain_text.h"
@@ -37,8 +39,8 @@ void fetch_explain(CURL *c, CURLcode rc, char *error)
 
     curl_easy_getinfo(c, CURLINFO_OS_ERRNO, &os_error);
     if (rc == CURLE_COULDNT_CONNECT && os_error != 0) {
-        /* "Connection refused" says more than curl's "Couldn't connect to server". */
-        snprintf(error, FETCH_ERROR_BYTES, "%s", strerror((int)os_error));
+        /* "Connection refused" says more than curl's "Couldn't connect to server". A node that stops removes its socket. */
+        snprintf(error, FETCH_ERROR_BYTES, "%s", strerror(os_error == ENOENT ? ECONNREFUSED : (int)os_error));
     } else if (rc == CURLE_COULDNT_RESOLVE_HOST || strncmp(error, "Resolving timed out", 19) == 0) {
         snprintf(error + strlen(error), FETCH_ERROR_BYTES - strlen(error), "; check this machine's DNS");
     } else if (error[0] == '\0') {
@@ -196,6 +198,7 @@ static void finish(CURL *c, CURLcode rc)
         return;
     }
     curl_easy_getinfo(c, CURLINFO_RESPONSE_CODE, &f->code);
+    f->needs_socket = local_socket_learn(c, f->base) && f->code == 401;
     f->lacks_rights = f->code == 401 || f->code == 403;
     f->json = json_loadb(f->body, f->n, JSON_REJECT_DUPLICATES, NULL);
     add_advice(json_at(f->json, "error"));
@@ -245,7 +248,7 @@ void fetch_all(struct fetch *f, unsigned n)
     fetch_all_unless(f, n, total_ms, -1);
 }
 
-bool fetch_all_unless(struct fetch *f, unsigned n, long limit_ms, int fd)
+static bool run_all(struct fetch *f, unsigned n, long limit_ms, int fd)
 {
     bool go_on = true;
     CURLM *multi = must(curl_multi_init());
@@ -272,6 +275,22 @@ bool fetch_all_unless(struct fetch *f, unsigned n, long limit_ms, int fd)
     }
     curl_multi_cleanup(multi);
     free(easy);
+    return go_on;
+}
+
+bool fetch_all_unless(struct fetch *f, unsigned n, long limit_ms, int fd)
+{
+    bool go_on = run_all(f, n, limit_ms, fd);
+
+    for (unsigned i = 0; go_on && i < n; i++) {
+        if (f[i].needs_socket) {
+            json_decref(f[i].json);
+            f[i].json = NULL;
+            f[i].code = 0;
+            f[i].body[f[i].n = 0] = '\0';
+            go_on = run_all(&f[i], 1, limit_ms, fd);
+        }
+    }
     return go_on;
 }
 

@@ -2,7 +2,8 @@
  *
  * Every request has a limit: 2 s to connect, 5 s in all, 16 MiB of answer.
  * Proxies from the environment are not used, and redirects not followed. login.h says which
- * requests are encrypted; none is ever repeated without. */
+ * requests are encrypted; none is ever repeated without. One that a node of this machine refuses
+ * for lack of a token is repeated on its socket (local_socket.h). */
 #ifndef FLOTILLA_CLI_FETCH_H
 #define FLOTILLA_CLI_FETCH_H
 
@@ -38,6 +39,7 @@ struct fetch
     long code;       /* HTTP status; 0: no answer, see error */
     bool timed_out;
     bool lacks_rights; /* the user does, so the failure says nothing about the node */
+    bool needs_socket; /* refused on the port of a node that has named its socket */
     bool unsent; /* there was no answer, and nothing of the request had left */
     char error[FETCH_ERROR_BYTES]; /* why there was no answer */
     char *body;      /* owned, NUL-terminated; "" when there was none */

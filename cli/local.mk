@@ -47,6 +47,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/large_text.c cli/large_text.h \
     cli/layout.c cli/layout.h \
     cli/leader.c cli/leader.h \
+    cli/local_socket.c cli/local_socket.h \
     cli/login.c cli/login.h \
     cli/main.c \
     cli/own_node.c cli/own_node.h \

@@ -12,6 +12,7 @@
 #include "cli/cli.h"
 #include "cli/fetch.h"
 #include "cli/layout.h"
+#include "cli/local_socket.h"
 #include "cli/route.h"
 #include "cli/trusted.h"
 #include "core/address.h"
@@ -167,9 +168,10 @@ static int look_at(const char *path, const char *option)
 static int look_in(const char *dir, const char *option)
 {
     static const char *const names[] = {AUTHORITY_FILE, BUNDLE_FILE, ("node1/" BUNDLE_FILE)};
+    size_t n = layout_has_node(dir) ? 2 : layout_is_for_databases(dir) ? 0 : 3;
     int rc = -1;
 
-    for (size_t i = 0; rc == -1 && i < sizeof names / sizeof names[0]; i++) {
+    for (size_t i = 0; rc == -1 && i < n; i++) {
         char *path = format("%s/%s", dir, names[i]);
 
         rc = look_at(path, option);
@@ -183,7 +185,7 @@ static bool no_node_has(const char *home, const char *name)
 {
     bool none = access(home, X_OK) == 0;
 
-    for (unsigned i = 0; none && i <= MEMBERS_MAX; i++) {
+    for (unsigned i = 0; none && i <= (layout_has_node(home) ? 0 : MEMBERS_MAX); i++) {
         char *path = i == 0 ? format("%s/%s", home, name) : format("%s/node%u/%s", home, i, name);
 
         none = access(path, F_OK) != 0 && errno == ENOENT;
@@ -253,6 +255,7 @@ int login_find(const char *home, const char *option)
     if (take_environment() != CLI_OK) {
         return CLI_USAGE;
     }
+    local_socket_consider(home);
     given = login.authorities != NULL || login.token[0] != '\0';
     login.open_here = home != NULL && no_node_has(home, given ? BUNDLE_FILE : TLS_ONLY_FILE);
     rc = login.preferred != NULL ? look_at(login.preferred, NULL) : -1;
@@ -325,13 +328,15 @@ const char *login_prepare(CURL *c, const char *base)
 {
     bool encrypted = is_encrypted(base), shows_token = encrypted && login.token[0] != '\0';
     bool signs = shows_token && login.signature[0] != '\0';
+    const char *socket = shows_token ? NULL : local_socket_of(base);
 
+    curl_easy_setopt(c, CURLOPT_UNIX_SOCKET_PATH, socket);
     curl_easy_setopt(c, CURLOPT_HTTPAUTH, shows_token && !signs ? CURLAUTH_BEARER : CURLAUTH_BASIC);
     curl_easy_setopt(c, CURLOPT_XOAUTH2_BEARER, shows_token && !signs ? login.token : NULL);
     curl_easy_setopt(c, CURLOPT_USERNAME, signs ? login.signature : NULL);
     curl_easy_setopt(c, CURLOPT_PASSWORD, signs ? login.token : NULL);
     curl_easy_setopt(c, CURLOPT_PREREQFUNCTION,
-                     needs_protection(base) && !encrypted ? without_authority_cb : NULL);
+                     needs_protection(base) && !encrypted && socket == NULL ? without_authority_cb : NULL);
     if (encrypted && login.authorities != NULL) {
         struct curl_blob blob = {.data = login.authorities, .len = strlen(login.authorities),
                                  .flags = CURL_BLOB_COPY};

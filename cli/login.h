@@ -13,7 +13,9 @@
  *   a token is given, but no authority                        failure
  *   there is a certificate that the user may not read         plain text, to this machine only;
  *                                                             but see login_only_monitors
- *   nothing is known                                          plain text */
+ *   nothing is known                                          plain text
+ *
+ * A request without a token goes through the node's socket, once that is known (local_socket.h). */
 #ifndef FLOTILLA_CLI_LOGIN_H
 #define FLOTILLA_CLI_LOGIN_H
 

@@ -109,6 +109,7 @@ void start_show_next(const struct start *s, const struct args *a)
     char *first = quoted(file);
     char *dir = quoted(a->dir != NULL ? a->dir : "");
     const char *option = a->dir != NULL ? " --dir " : "";
+    char *socket_file = layout_file(&s->l, 1, HTTP_SOCKET_FILE), *socket = quoted(socket_file);
     char *shell = find_in_path("sqlite3");
 
     if (shell == NULL) {
@@ -129,13 +130,16 @@ void start_show_next(const struct start *s, const struct args *a)
     first = quoted(file);
     say(stdout, "\nRead %s, look at the cluster, and stop it:\n\n"
         "  sqlite3 %s 'SELECT * FROM t'\n"
-        "  curl http://127.0.0.1:%u/_raft/health\n"
+        "  curl --unix-socket %s http://localhost/_raft/health\n"
         "  %s status%s%s\n"
         "  %s cluster stop%s%s\n"
-        "\nIn a browser: http://127.0.0.1:%u/\n",
+        "\nIn a browser: http://127.0.0.1:%u/\n"
+        "The page asks for a token: %s token monitor browser%s%s\n",
         s->l.nodes > 1 ? "on another" : "it back", first,
-        layout_port(&s->l, 1) + 1, cli_program, option, dir, cli_program,
-        option, dir, layout_port(&s->l, 1) + 1);
+        socket, cli_program, option, dir, cli_program,
+        option, dir, layout_port(&s->l, 1) + 1, cli_program, option, dir);
+    free(socket);
+    free(socket_file);
     free(file);
     free(first);
     free(library);

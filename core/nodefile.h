@@ -34,6 +34,8 @@
 
 #define IDENTITY_FILE "flotilla.id"
 #define IDENTITY_FILE_BYTES 512
+#define HTTP_SOCKET_FILE IDENTITY_FILE ".http" /* no database of any release can have this name */
+#define HTTP_SOCKET_HEADER "X-Flotilla-Directory" /* tells a user on the port where that socket is */
 #define PEERS_FILE "peers"
 #define PEERS_FILE_BYTES 16384 /* MEMBERS_KNOWN_MAX lines */
 

@@ -255,6 +255,9 @@ static void tick(uv_timer_t *timer)
     if (home_has_lost_socket(n->home) && !n->closing) {
         sessions_listen_again(n);
     }
+    if (home_has_lost_http_socket(n->home) && !n->closing) {
+        http_listen_in_directory(n->http);
+    }
     home_tick(n->home);
     drops_tick(n);
     folders_tick(n);

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cli/databases.h"
+#include "cli/local_socket.h"
 #include "cli/login.h"
 #include "core/buf.h"
 #include "core/error.h"
@@ -24,6 +25,7 @@ struct request
     struct buf line;
     long status;
     uint64_t heard_at;
+    bool needs_socket; /* see fetch.h */
     bool has_worked; /* an event or a heartbeat has come */
     enum ending ending;
     int rc; /* with END_DONE */
@@ -218,6 +220,7 @@ static void ask_node(struct consumer *c, struct request *r)
         r->ending = END_DONE;
         r->rc = CLI_OK;
     }
+    r->needs_socket = r->status == 401 && local_socket_learn(r->curl, c->nodes->http[c->node]);
     curl_easy_cleanup(r->curl);
     curl_slist_free_all(headers);
     buf_close(&r->line);
@@ -253,6 +256,9 @@ int consumer_read(struct consumer *c)
             struct request *r = &last[c->node];
 
             ask_node(c, r);
+            if (r->needs_socket) {
+                ask_node(c, r);
+            }
             if (r->ending == END_DONE) {
                 return r->rc;
             }

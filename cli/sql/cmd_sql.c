@@ -10,6 +10,7 @@
 
 #include "cli/at.h"
 #include "cli/databases.h"
+#include "cli/login.h"
 #include "cli/sql/sql.h"
 #include "core/wire.h"
 
@@ -72,10 +73,11 @@ static int choose_node(struct targets *t, unsigned node)
 }
 
 /* A node that is sick or cut off would let the statement wait, and a write cannot be repeated on
- * another. If none is ready, the first one says why. */
+ * another. If none is ready, the first one says why. The answer also names the node's socket, before a
+ * long statement could be cut off on the port. */
 static unsigned first_ready(const struct targets *t)
 {
-    for (unsigned i = 0; i < t->n && t->n > 1; i++) {
+    for (unsigned i = 0; i < t->n && (t->n > 1 || login_authorities() == NULL); i++) {
         struct fetch f;
         bool is_ready;
 

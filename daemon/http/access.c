@@ -15,6 +15,7 @@
 #include <sodium.h>
 
 #include "core/error.h"
+#include "core/nodefile.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/node.h"
 #include "daemon/base/owner_of.h"
@@ -181,13 +182,6 @@ static bool is_browser(const struct http_request *req)
            (agent != NULL && strncmp(agent, "Mozilla/", 8) == 0);
 }
 
-/* A proxy on this machine serves others. */
-static bool is_forwarded(struct MHD_Connection *c)
-{
-    return header(c, "Forwarded") != NULL || header(c, "X-Forwarded-For") != NULL ||
-           header(c, "Via") != NULL;
-}
-
 /* A role, and why it is no higher one. */
 struct rights
 {
@@ -259,8 +253,8 @@ static struct rights rights_without_token(const struct http_request *req,
     if (!required && http_is_on_network(req->http)) {
         return (struct rights){ROLE_ADMIN, ACCESS_OK};
     }
-    /* Until tokens are required, a proxy has no other rights to lend than its own. */
-    if (caller != NULL && caller->known && !(required && is_forwarded(req->c))) {
+    /* Whoever has connected to the port may be a proxy or a tunnel that serves others. */
+    if (caller != NULL && caller->known && (!required || caller->from.ss_family == AF_UNIX)) {
         role = user_role(&caller->user, req->node->settings.dir, database != NULL ? database : "");
     }
     return (struct rights){role, role != ROLE_NONE ? ACCESS_GROUP
@@ -311,6 +305,12 @@ enum access http_owner_access(struct http_request *req, const struct caller *cal
     return (verdict == ACCESS_OK && is_lent) || verdict == ACCESS_GROUP || verdict == ACCESS_ROLE ? ACCESS_OWNER : verdict;
 }
 
+bool access_needs_socket(const struct node *n, const struct caller *caller, struct MHD_Connection *c)
+{
+    return n->credentials != NULL && n->credentials->tls_only && caller->known && caller->from.ss_family != AF_UNIX &&
+           header(c, "Authorization") == NULL && user_role(&caller->user, n->settings.dir, "") != ROLE_NONE;
+}
+
 bool access_was_revoked(const struct http_request *req)
 {
     return req->shown == ACCESS_OK && tokens_are_revoked(req->node, req->token.name);
@@ -332,7 +332,8 @@ static const struct refusal
                       "this cluster requires encryption: use https and a token"},
     [ACCESS_TOKEN_MISSING] = {MHD_HTTP_UNAUTHORIZED, "token_needed",
                               "a token is required: send it as \"Authorization: Bearer TOKEN\" or "
-                              "as a password; 'flotilla token' makes one"},
+                              "as a password; 'flotilla token' makes one. Users of the node's directory "
+                              "need none on its socket " HTTP_SOCKET_FILE},
     [ACCESS_TOKEN_BAD] = {MHD_HTTP_UNAUTHORIZED, "token_unknown",
                           "that token was not made for this cluster, or the "
                           "cluster's secret was replaced"},

@@ -4,7 +4,8 @@
  *   or the Host, if its name was made to lead here (DNS rebinding). Programs may call the node by
  *   any name.
  * - A token gives its role. A limited one gives it only for its databases (visible.h).
- * - A user of this machine has what the node's files allow (daemon/base/user.h).
+ * - A user of this machine has what the node's files allow (daemon/base/user.h). Once tokens are
+ *   required, that holds only on the socket in the node's directory.
  * - A port that is on the network and does not require encryption is open to everybody.
  *
  * Nothing here looks at a body. */
@@ -36,6 +37,9 @@ struct source access_caller(const struct http_request *req, const struct caller 
 
 /* A token may be revoked while the body of its request arrives. */
 bool access_was_revoked(const struct http_request *req);
+
+/* Has this caller come to the port without a token, and would have rights on the socket? */
+bool access_needs_socket(const struct node *n, const struct caller *caller, struct MHD_Connection *c);
 
 /* The reply that says why not. */
 enum MHD_Result http_refuse(struct http_request *req);

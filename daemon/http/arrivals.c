@@ -1,6 +1,6 @@
 /* Connections that are new; see arrivals.h. Each passes those of these stages that apply to it:
  *
- *   WHOSE     if it is local, a thread asks the kernel for its user. Until then it cannot be
+ *   WHOSE     if it is local TCP, a thread asks the kernel for its user. Until then it cannot be
  *             counted against anybody, so none is turned away: the next ones wait in the kernel
  *   SILENT    with a certificate, the first byte is awaited, and looked at without taking it away
  *   PACED     with TLS, it waits for its turn to shake hands
@@ -298,8 +298,8 @@ static void wait_for_it(struct arrivals *a, const struct caller *c)
     x->owner = a;
     x->caller = *c;
     x->since = uv_now(a->loop);
-    x->caller.local = getsockname(c->fd, (struct sockaddr *)&x->to, &n) == 0 &&
-                      connection_is_local(&c->from, &x->to);
+    x->caller.local = c->from.ss_family == AF_UNIX || (getsockname(c->fd, (struct sockaddr *)&x->to, &n) == 0 &&
+                                                       connection_is_local(&c->from, &x->to));
     while (*last != NULL) {
         last = &(*last)->next;
     }
@@ -307,7 +307,14 @@ static void wait_for_it(struct arrivals *a, const struct caller *c)
     a->refs++;
     x->poll.data = x;
     a->n[WHOSE]++;
-    if (x->caller.local) {
+    if (c->from.ss_family == AF_UNIX) {
+        struct ucred peer = {};
+
+        n = sizeof peer;
+        x->caller.known = getsockopt(c->fd, SOL_SOCKET, SO_PEERCRED, &peer, &n) == 0;
+        x->caller.user.id = peer.uid;
+        take_seat(x);
+    } else if (x->caller.local) {
         ask_next(a, WHOSE);
     } else {
         take_seat(x);

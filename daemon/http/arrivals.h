@@ -1,4 +1,4 @@
-/* Connections to the HTTP port, from accept() to the first byte: does it begin with TLS, and, on
+/* Connections to the HTTP port or socket, from accept() to the first byte: does it begin with TLS, and, on
  * this machine, whose is it? Then libmicrohttpd gets them.
  *
  * Limits, which hold before a caller has shown a token: ARRIVALS_MAX may wait here, and

@@ -31,8 +31,11 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "core/dirfile.h"
 #include "core/error.h"
+#include "core/nodefile.h"
 #include "daemon/base/credentials.h"
+#include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/backup.h"
 #include "daemon/history/moments.h"
@@ -59,6 +62,7 @@ unsigned http_deadline_ms = 30000;
 struct conn
 {
     struct conn *prev, *next;
+    const struct http *http;
     struct caller caller;
     struct place place; /* its rank is the deadline, so the longest idle gives way first */
     bool outdated; /* it began with an older certificate */
@@ -79,6 +83,8 @@ struct http
     struct node *node;
     struct sql_service *kv; /* NULL: not served */
     struct arrivals *arrivals;
+    struct arrivals *at_socket; /* NULL: it could not be made */
+    char address[LISTEN_ADDRESS_BYTES];
     struct server *plain;
     struct tls_server *tls; /* the newest; NULL until somebody asks for TLS. Older ones
                              * end with their last connection */
@@ -194,7 +200,7 @@ static void take_place(struct http_request *req, struct conn *conn)
     const char *database = req->refused == ACCESS_OK ? http_database_of(req) : NULL;
 
     req->claim = (struct claim){access_caller(req, &conn->caller), source_of_name(database != NULL ? database : "")};
-    if (place_identify(&h->places, &conn->place, req->claim) && conn->caller.tls) {
+    if (place_identify(&h->places, &conn->place, req->claim) && conn->caller.tls && conn->caller.from.ss_family != AF_UNIX) {
         arrivals_refund_handshake(h->arrivals, conn->caller.source);
     }
     req->is_over_share = database != NULL && !place_begin(&h->places, &conn->place, req->role == ROLE_ADMIN);
@@ -329,6 +335,9 @@ enum MHD_Result http_send(struct MHD_Connection *c, unsigned code, struct MHD_Re
 
     if (conn != NULL && conn->outdated) {
         MHD_add_response_header(r, MHD_HTTP_HEADER_CONNECTION, "close");
+    }
+    if (conn != NULL && access_needs_socket(conn->http->node, &conn->caller, c)) {
+        MHD_add_response_header(r, HTTP_SOCKET_HEADER, conn->http->site.dir);
     }
     if (code == MHD_HTTP_SERVICE_UNAVAILABLE) {
         MHD_add_response_header(r, MHD_HTTP_HEADER_RETRY_AFTER, RETRY_AFTER_S);
@@ -512,6 +521,7 @@ static void conn_open(struct http *h, struct MHD_Connection *c, void **context)
         *context = NULL;
         return;
     }
+    conn->http = h;
     conn->caller.fd = info->connect_fd;
     if (h->arriving != NULL && h->arriving->fd == info->connect_fd) {
         conn->caller = *h->arriving;
@@ -656,6 +666,29 @@ static void find_machine_name(struct http *h)
     h->n_closing += uv_getaddrinfo(h->loop, &h->lookup, machine_found, name, NULL, &hints) == 0;
 }
 
+static void close_socket(struct http *h)
+{
+    if (h->at_socket != NULL) {
+        h->n_closing++;
+        arrivals_close(h->at_socket, on_closed, h);
+        h->at_socket = NULL;
+    }
+}
+
+void http_listen_in_directory(struct http *h)
+{
+    const struct arrivals_calls door = {.data = h, .take = arrived};
+    int fd = listen_in_directory(h->node->settings.dir, h->address);
+
+    if (fd >= 0) {
+        close_socket(h);
+        h->at_socket = arrivals_start(h->loop, fd, h->node->credentials, &door);
+    }
+    if (fd >= 0 && h->at_socket == NULL) {
+        close(fd);
+    }
+}
+
 int http_start(struct http **h, uv_loop_t *loop, struct node *n,
                const char *address, char *errmsg, size_t errmsg_n)
 {
@@ -693,6 +726,12 @@ int http_start(struct http **h, uv_loop_t *loop, struct node *n,
     }
     uv_timer_init(loop, &new->sweep);
     new->sweep.data = new;
+    listen_address(fd, new->address);
+    http_listen_in_directory(new);
+    if (new->at_socket == NULL) {
+        log_warn("no_http_socket", "file=" HTTP_SOCKET_FILE " reason=%s hint=%s", log_quote(strerror(errno)),
+                 log_quote("retrying; until then, the directory's group may need a token"));
+    }
     find_machine_name(new);
     *h = new;
     return FLO_OK;
@@ -729,6 +768,8 @@ static void sweep_closed(uv_handle_t *handle)
 
 void http_stop(struct http *h, void (*cb)(void *data), void *data)
 {
+    char path[DIRFILE_PATH_BYTES];
+
     assert(!h->stopping);
     while (h->suspended != NULL) {
         http_resume(h->suspended); /* MHD must not be stopped before */
@@ -742,6 +783,11 @@ void http_stop(struct http *h, void (*cb)(void *data), void *data)
     h->stop_data = data;
     h->n_closing += 3;
     arrivals_close(h->arrivals, on_closed, h);
+    if (h->at_socket != NULL) {
+        dirfile_path(h->node->settings.dir, HTTP_SOCKET_FILE, path);
+        unlink(path);
+    }
+    close_socket(h);
     uv_close((uv_handle_t *)&h->sweep, sweep_closed);
     server_stop(h->plain, on_closed, h);
     while (h->tls != NULL) {

@@ -59,6 +59,9 @@ struct node;
 int http_start(struct http **h, uv_loop_t *loop, struct node *n,
                const char *address, char *errmsg, size_t errmsg_n);
 
+/* Serve on HTTP_SOCKET_FILE, too. http_start has done that; call it again if the file is missing. */
+void http_listen_in_directory(struct http *h);
+
 /* How this node is run. */
 const struct site *http_site(const struct http *h);
 

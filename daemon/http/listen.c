@@ -2,13 +2,17 @@
 #include "daemon/http/listen.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <netdb.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 #include "core/error.h"
+#include "core/nodefile.h"
 #include "daemon/base/owner_of.h"
 
 #define BACKLOG 1024
@@ -74,6 +78,40 @@ int listen_on(const char *address, int *fd, char hidden[ADDRESS_WHY_BYTES], char
         return FLO_IO;
     }
     return FLO_OK;
+}
+
+int listen_in_directory(const char *dir, const char *address)
+{
+    struct sockaddr_un a = {.sun_family = AF_UNIX};
+    const struct addrinfo ai = {
+        .ai_family = AF_UNIX, .ai_socktype = SOCK_STREAM, .ai_addr = (struct sockaddr *)&a, .ai_addrlen = sizeof a};
+    int at = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC), fd;
+
+    if (at < 0) {
+        return -1;
+    }
+    /* The directory's own path may be too long for a socket's address. */
+    snprintf(a.sun_path, sizeof a.sun_path, "/proc/self/fd/%d/" HTTP_SOCKET_FILE "@%.63s", at, address);
+    unlink(a.sun_path);
+    fd = try_listen(&ai);
+    if (fd >= 0 && (chmod(a.sun_path, 0666) != 0 || renameat(AT_FDCWD, a.sun_path, at, HTTP_SOCKET_FILE) != 0)) {
+        close(fd);
+        fd = -1;
+    }
+    close(at);
+    return fd;
+}
+
+void listen_address(int fd, char out[LISTEN_ADDRESS_BYTES])
+{
+    struct sockaddr_storage own = {};
+    socklen_t n = sizeof own;
+    char host[LISTEN_ADDRESS_BYTES - 8] = "", port[6] = "";
+
+    if (getsockname(fd, (struct sockaddr *)&own, &n) == 0) {
+        getnameinfo((struct sockaddr *)&own, n, host, sizeof host, port, sizeof port, NI_NUMERICHOST | NI_NUMERICSERV);
+    }
+    snprintf(out, LISTEN_ADDRESS_BYTES, own.ss_family == AF_INET6 ? "[%s]:%s" : "%s:%s", host, port);
 }
 
 bool listen_is_on_network(int fd)

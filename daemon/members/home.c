@@ -9,6 +9,7 @@
 
 #include "core/dirfile.h"
 #include "core/error.h"
+#include "core/nodefile.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/journal/journal.h"
@@ -44,6 +45,8 @@ static void look(uv_work_t *work)
     h->missing = stat(path, &here) != 0 || has_lost_journal(h) ? "raft" : NULL;
     dirfile_path(dir, "flotilla.sock", path);
     h->lacks_socket = stat(path, &here) != 0 && errno == ENOENT;
+    dirfile_path(dir, HTTP_SOCKET_FILE, path);
+    h->lacks_http_socket = stat(path, &here) != 0 && errno == ENOENT;
     if (h->missing == NULL && h->due != HOME_UNKNOWN && home_record_read(dir) != h->due) {
         h->error = home_record_write(dir, h->due) == FLO_OK ? 0 : errno;
     }
@@ -86,6 +89,15 @@ bool home_has_lost_socket(struct home *h)
         return false;
     }
     h->lacks_socket = false;
+    return true;
+}
+
+bool home_has_lost_http_socket(struct home *h)
+{
+    if (h->looking || !h->lacks_http_socket) {
+        return false;
+    }
+    h->lacks_http_socket = false;
     return true;
 }
 

@@ -20,7 +20,7 @@ struct home
     bool looking;
     const char *missing; /* the look's: NULL, all is there */
     uint64_t journal_file; /* the look's: the newest one */
-    bool lacks_socket;   /* the look's */
+    bool lacks_socket, lacks_http_socket; /* the look's */
     enum home_state due; /* what the record should say; HOME_UNKNOWN: it stays as it is */
     int error;           /* the look's errno of writing it */
     bool is_failing;
@@ -32,7 +32,8 @@ int home_open(struct node *n);
 void home_start(struct home *h, struct node *n);
 void home_tick(struct home *h);
 
-/* True once for each look that has missed the clients' socket. */
+/* True once for each look that has missed the clients' socket, or HTTP's. */
 bool home_has_lost_socket(struct home *h);
+bool home_has_lost_http_socket(struct home *h);
 
 #endif

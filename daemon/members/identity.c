@@ -168,7 +168,7 @@ int identity_open(struct node *n)
 
 void identity_undo(struct node *n)
 {
-    static const char *const files[] = {IDENTITY_FILE, HOME_RECORD_FILE, NO_STRANGERS_FILE, "flotilla.lock"};
+    static const char *const files[] = {IDENTITY_FILE, HOME_RECORD_FILE, NO_STRANGERS_FILE, HTTP_SOCKET_FILE, "flotilla.lock"};
     char path[DIRFILE_PATH_BYTES];
 
     dirfile_path(n->settings.dir, "raft", path);

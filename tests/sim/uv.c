@@ -476,6 +476,11 @@ int http_start(struct http **h, uv_loop_t *loop, struct node *n,
     return 0;
 }
 
+void http_listen_in_directory(struct http *h)
+{
+    (void)h;
+}
+
 void http_stop(struct http *h, void (*cb)(void *data), void *data)
 {
     (void)h;

@@ -152,6 +152,7 @@ tests_unit_test_page_compare_SOURCES = tests/unit/test_page_compare.c \
     cli/page_compare.c cli/text.c
 tests_unit_test_watch_SOURCES = tests/unit/test_watch.c \
     cli/authority.c cli/databases.c cli/fetch.c cli/files.c cli/large_text.c cli/login.c cli/route.c \
+    cli/layout.c cli/local_socket.c \
     cli/snapshot.c cli/status_programs.c cli/text.c cli/trusted.c cli/watch_text.c
 
 tests_unit_test_history_LDADD = attack/history/libhistory.a $(LDADD)
