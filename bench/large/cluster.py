@@ -28,6 +28,7 @@ class Cluster:
         for name, _, value in (s.partition("=") for s in settings):
             self.env[f"FLOTILLA_{name.upper().replace('-', '_')}"] = value
         self.base = 0
+        self.token = ""
 
     def command(self, *arguments: object, seconds: float = 120) -> subprocess.CompletedProcess[str]:
         return subprocess.run([self.cli, *map(str, arguments)], env=self.env, capture_output=True,
@@ -39,6 +40,7 @@ class Cluster:
             p = self.command("cluster", "start", "--nodes", len(NODES), "--base-port", self.base,
                              "--dir", self.dir)
             if p.returncode == 0:
+                self.token = self.command("token", "admin", "bench", "--dir", self.dir).stdout.strip()
                 return
             if p.returncode != PORT_TAKEN or self.dir.exists():
                 break
@@ -66,7 +68,7 @@ class Cluster:
     # -- what its nodes say
 
     def get(self, node: int, path: str = "/status") -> Any:
-        return ask(f"http://127.0.0.1:{self.base + 10 * (node - 1) + 1}{path}", timeout=30)
+        return ask(f"http://:{self.token}@127.0.0.1:{self.base + 10 * (node - 1) + 1}{path}", timeout=30)
 
     def leader(self) -> int:
         """0 while there is none."""
@@ -80,7 +82,7 @@ class Cluster:
         def leads() -> bool:
             now = self.leader()
             if now not in (0, node):
-                ask(f"http://127.0.0.1:{self.base + 10 * (now - 1) + 1}/_raft/transfer?to={node}",
+                ask(f"http://:{self.token}@127.0.0.1:{self.base + 10 * (now - 1) + 1}/_raft/transfer?to={node}",
                     {})
             return now == node
         wait_for(f"node {node} to lead", leads, START_S, nap=0.5)

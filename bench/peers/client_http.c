@@ -35,7 +35,7 @@ void *http_open(const char *target, const char *header)
 
 enum outcome http_ask(struct http *h, const char *method, const char *path)
 {
-    char url[256];
+    char url[384];
     CURLcode rc;
 
     snprintf(url, sizeof url, "%s%s", h->base, path);

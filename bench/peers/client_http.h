@@ -10,7 +10,7 @@ struct http
 {
     CURL *curl;
     struct curl_slist *headers;
-    char base[128]; /* http://HOST:PORT */
+    char base[256]; /* http://[USER:PASSWORD@]HOST:PORT */
     struct text request, answer;
     long status;
 };

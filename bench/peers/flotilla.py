@@ -29,6 +29,7 @@ class Flotilla(Peer):
         self.env = {k: v for k, v in os.environ.items() if not k.startswith("FLOTILLA")}
         self.env["FLOTILLAD"] = str(self.daemon)
         self.base = 0
+        self.token = ""
         self.starting = None  # a `cluster start` that waits until a node is ready
 
     def build(self) -> pathlib.Path:
@@ -62,11 +63,12 @@ class Flotilla(Peer):
                 break
             if p.returncode != PORT_TAKEN or self.cluster.exists():
                 raise Failed(f"flotilla cluster start: {p.stderr.strip()}")
+        self.token = self.flotilla("token", "admin", "bench").stdout.strip()
         self.wait_leader()
         self.tools.sql(self, *SCHEMA)
 
     def url(self, node: int) -> str:
-        return f"http://127.0.0.1:{self.base + 10 * (node - 1) + 1}"
+        return f"http://:{self.token}@127.0.0.1:{self.base + 10 * (node - 1) + 1}"
 
     def get(self, node, path):
         return ask(self.url(node) + path)

@@ -11,6 +11,7 @@ import socket
 import struct
 import subprocess
 import time
+import urllib.parse
 import urllib.request
 
 MB = 1 << 20
@@ -109,8 +110,11 @@ _direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def ask_text(url, body=None, timeout=5):
-    """GET, or POST if there is a body."""
-    request = urllib.request.Request(url, body, {"Content-Type": "application/json"})
+    """GET, or POST if there is a body. http://:TOKEN@HOST/ shows that token."""
+    token = urllib.parse.urlsplit(url).password
+    request = urllib.request.Request(url.replace(f":{token}@", ""), body, {"Content-Type": "application/json"})
+    if token:
+        request.add_header("Authorization", f"Bearer {token}")
     with _direct.open(request, timeout=timeout) as answer:
         return answer.read().decode()
 

@@ -614,7 +614,7 @@ class Run:
         shutil.copytree(self.dir, place / self.dir.name, dirs_exist_ok=True)
         for node in self.cluster:
             shutil.copytree(node.dir, place / node.dir.name, dirs_exist_ok=True,
-                            ignore=shutil.ignore_patterns("*.sock", "filler"))
+                            ignore=shutil.ignore_patterns("*.sock", "*.http", "filler"))
             shutil.copy(node.log_path, place)
         return place
 

@@ -145,7 +145,7 @@ class TestStart(CliTest):
         self.assertEqual(self.row(out, "1"), [
             "1", f"{self.run_dir}/node1", f"127.0.0.1:{self.port}", self.http(1), "leader"])
         self.assertEqual(self.row(out, "3")[-1], "follower")
-        for line in (f"sqlite3 {self.run_dir}/node1/app.db", f"curl http://{self.http(1)}/_raft/",
+        for line in (f"sqlite3 {self.run_dir}/node1/app.db", f"curl --unix-socket {self.run_dir}/node1/flotilla.id.http ",
                      "cluster stop", ".load ", "sqlite3"):
             self.assertIn(line, out)
 

@@ -39,6 +39,7 @@ import urllib.request
 
 import forkserver
 import last_write
+import owner_socket
 import sqlworker
 import suite
 from ports import free_base_port
@@ -322,6 +323,7 @@ class Node:
         self.argv = None  # of the running daemon, to start it again just so
         self.last_pid = 0
         self.process = None  # when started here rather than by the CLI
+        owner_socket.nodes.insert(0, self)
 
     def db(self, name="app"):
         return self.dir / f"{name}.db"
@@ -384,6 +386,14 @@ class Node:
         shutil.rmtree(self.dir)
         self.dir.mkdir()
         self.certify()
+
+    def connect(self, seconds=60):
+        """A socket for HTTP, on which the test has the rights of the directory's owner."""
+        return owner_socket.connect((self.host, self.http_port), seconds * SLOWNESS)
+
+    def curl(self, path):
+        """curl's arguments for that, as a user of this machine."""
+        return ["--unix-socket", str(self.dir / owner_socket.FILE), f"http://localhost{path}"]
 
     def http(self, path, method="GET", limit=5):
         """(status, document): JSON when it is, else text."""

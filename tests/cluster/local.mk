@@ -28,6 +28,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_overwritten.py \
     tests/cluster/test_promises.py \
     tests/cluster/test_names.py \
+    tests/cluster/test_local_socket.py \
     tests/cluster/test_clocks.py \
     tests/cluster/test_held_wal.py \
     tests/cluster/test_neighbours.py \

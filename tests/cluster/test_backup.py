@@ -8,7 +8,6 @@ import pathlib
 import re
 import select
 import signal
-import socket
 import sqlite3
 import subprocess
 import threading
@@ -243,12 +242,9 @@ class TestBackup(BackupTest):
 class TestTransfers(BackupTest):
     """What happens to a transfer that does not simply run to its end."""
 
-    def begin(self, node, buffer=4096):
+    def begin(self, node):
         """A client that asks, sees that the answer begins, and then does not read."""
-        s = socket.socket()
-        s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, buffer)
-        s.settimeout(60)
-        s.connect(("127.0.0.1", node.http_port))
+        s = node.connect()
         s.sendall(f"GET /_db/{self.database}/backup HTTP/1.1\r\nHost: x\r\n\r\n".encode())
         self.addCleanup(s.close)
         self.assertEqual(s.recv(12), b"HTTP/1.1 200")
@@ -275,7 +271,7 @@ class TestTransfers(BackupTest):
         for s in two:
             s.close()
         wait_for("their ends to be noticed", lambda: self.ended_early(node) == 2)
-        with socket.create_connection(("127.0.0.1", node.http_port), timeout=10) as s:
+        with node.connect() as s:
             s.sendall(f"HEAD /_db/{self.database}/backup HTTP/1.1\r\nHost: x\r\n"
                       "Connection: close\r\n\r\n".encode())
             answer = b""
@@ -302,7 +298,7 @@ class TestTransfers(BackupTest):
     def test_a_slow_client_that_goes_on_reading_gets_all_of_it(self):
         """Longer than the limit for one that does not read."""
         self.fill(mb=16)
-        s = self.begin(self.cluster[3], 1 << 18)
+        s = self.begin(self.cluster[3])
         answer = b"HTTP/1.1 200"
         with harness.Timed() as t:
             while data := s.recv(1 << 18):

@@ -151,7 +151,7 @@ class TestOneNode(WholeTest):
         self.assertIn("is a node's directory", self.cli("backup", "--all", self.node.dir.parent, code=1))
 
     def test_the_archive_is_not_sent_in_http_1_0(self):
-        with socket.create_connection(("127.0.0.1", self.node.http_port), timeout=60) as s:
+        with self.node.connect() as s:
             s.sendall(b"GET /_backup HTTP/1.0\r\n\r\n")
             self.assertRegex(s.makefile("rb").read(), rb"(?s)^HTTP/1.. 505 .*proxy_http_version 1.1")
 

@@ -38,8 +38,9 @@ class TestStream(harness.ClusterTest):
 
     def open_old_stream(self, path):
         """In HTTP/1.0, as nginx asks by default. Returns the body."""
+        token = self.cluster.cli("token", "admin", "proxy").stdout.strip()
         with socket.create_connection(("127.0.0.1", self.cluster[1].http_port), 60 * SLOWNESS) as s:
-            s.sendall(f"GET {path} HTTP/1.0\r\n\r\n".encode())
+            s.sendall(f"GET {path} HTTP/1.0\r\nAuthorization: Bearer {token}\r\n\r\n".encode())
             body = self.enterContext(s.makefile("rb"))
         self.assertIn(b" 200 ", body.readline())
         while body.readline().strip():

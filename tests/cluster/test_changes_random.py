@@ -11,7 +11,6 @@ import pathlib
 import random
 import select
 import shutil
-import socket
 import socketserver
 import sqlite3
 import subprocess
@@ -138,7 +137,7 @@ class Relay(socketserver.ThreadingTCPServer):
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
     def finish_request(self, client, _):
-        with contextlib.suppress(ConnectionError), socket.create_connection((self.node.host, self.node.http_port)) as node:
+        with contextlib.suppress(ConnectionError), self.node.connect() as node:
             while data := (ready := select.select([client, node], [], [])[0][0]).recv(65536):
                 (node if ready is client else client).sendall(data)
                 self.answers += data.startswith(b"HTTP/")

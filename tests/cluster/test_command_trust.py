@@ -282,7 +282,7 @@ class TestTokens(TrustTest):
         node = self.listen(answer=answer)
         self.cli("sql", "app", "SELECT 1", "--nodes", f"http://me:secret@{node.address}")
         self.assertIn("Basic bWU6c2VjcmV0", node.plain[0])
-        self.assertEqual(shown, [f"http://xxxxxxxxx@{node.address}".encode()])
+        self.assertEqual(set(shown), {f"http://xxxxxxxxx@{node.address}".encode()})
         self.cluster[1].kill()
         self.cli("cluster", "start", "--dir", self.cluster.dir, FLOTILLA_TOKEN="secret",
                  FLOTILLAD=harness.DAEMON)

@@ -278,7 +278,7 @@ class TestMachines(JoinTest):
         self.assertEqual([v["value"] for v in b.json("config")["kv"]], ["store"])
         wait_for("the archive", lambda: "up to date" in b.cli("status"), 30)
         b.kill()
-        shutil.copytree(b.dir, fork.dir, ignore=shutil.ignore_patterns("*.sock"))
+        shutil.copytree(b.dir, fork.dir, ignore=shutil.ignore_patterns("*.sock", "*.http"))
         fork.cli("fork")
         self.assertEqual([fork.json("config")[name][0]["value"] for name in ("kv", "archive")], ["store", ""])
         fork.cli("status")

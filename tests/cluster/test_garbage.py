@@ -135,7 +135,7 @@ class TestGarbage(harness.ClusterTest):
     def test_http_requests_over_the_limits_are_refused(self):
         node = self.cluster[1]
         head = b"POST /_raft/force-resync?target=2 HTTP/1.1\r\nHost: x\r\nConnection: close\r\n"
-        said = self.send_until_closed(self.tcp_socket(node.http_port),
+        said = self.send_until_closed(node.connect(),
                                       head + b"Content-Length: 999999999999\r\n\r\n")
         self.assertIn(b" 413 ", said.splitlines()[0])
         said = self.send_until_closed(self.tcp_socket(node.http_port),

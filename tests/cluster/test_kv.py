@@ -10,7 +10,6 @@ import json
 import os
 import pathlib
 import signal
-import socket
 import threading
 import time
 import uuid
@@ -310,7 +309,7 @@ class TestAnswers(KvTest):
         self.assertEqual(self.ask(1, "POST", "", over).status, 413)
         pieces = (over[i:i + 50000] for i in range(0, len(over), 50000))
         self.assertEqual(self.ask(1, "POST", "", pieces).status, 413)
-        with socket.create_connection(("127.0.0.1", self.cluster[1].http_port), 10) as s:
+        with self.cluster[1].connect() as s:
             s.sendall(b"POST /api/kv HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\n"
                       b"Content-Length: %d\r\n\r\n" % len(over))
             self.assertIn(b" 413 ", s.recv(100))  # before any of it was sent

@@ -131,6 +131,8 @@ class PageTest(harness.ClusterTest):
         super().setUp()
         self.cluster.wait_healthy()
         self.browser.new_tab()
+        token = self.cluster.cli("token", "admin", "browser").stdout.strip()
+        self.browser.call("Network.setExtraHTTPHeaders", headers={"Authorization": f"Bearer {token}"})
 
     def wait_text(self, selector, *words):
         """Wait until all these words are there."""

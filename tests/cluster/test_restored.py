@@ -26,7 +26,7 @@ def copy_of(node):
 
 
 def make_copy(node):
-    shutil.copytree(node.dir, copy_of(node), ignore=shutil.ignore_patterns("*.sock"))
+    shutil.copytree(node.dir, copy_of(node), ignore=shutil.ignore_patterns("*.sock", "*.http"))
 
 
 def never_ready_with_anything_else(test, node, database, position, limit):

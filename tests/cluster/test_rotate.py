@@ -55,7 +55,8 @@ class TestRotate(JoinTest):
             said = a.cli("cert", "rotate", "--step")
             self.assertIn(f"step {step} of 3", said)
             self.assertEqual("rotation is unfinished" in b.status(), step < 3)
-            self.assertEqual("rotating" in a.run("curl", "-sXPOST", f"{a.host}:7401/_raft/join?address=none"), step < 3)
+            self.assertEqual("rotating" in a.run("curl", "-sXPOST", "--unix-socket", a.dir / "flotilla.id.http",
+                                                 "localhost/_raft/join?address=none"), step < 3)
             self.assertEqual("recorded: app" in said, step < 3)
             self.assertEqual(self.ask(b, token, trusted), "200")
             token, trusted = a.cli("token", "read", "app").strip(), shutil.copy(a.dir / "authority.pem", self.base)
@@ -111,7 +112,8 @@ class TestRotate(JoinTest):
         self.shorten_authority(a, 10)
         wait_for("the warning", lambda: "authority expires in 9 days" in a.status())
         self.shorten_authority(a, 0)
-        wait_for("its end", lambda: "authority has expired" in a.run("curl", "-s", f"{a.host}:7401/readyz?verbose"))
+        wait_for("its end", lambda: "authority has expired" in a.run("curl", "-s", "--unix-socket", a.dir / "flotilla.id.http",
+                                                                   "localhost/readyz?verbose"))
         wait_for("the command to say so", lambda: "authority.pem has expired" in a.status())
         copy = shutil.copy(a.dir / "authority.pem", self.base)
         for _ in range(3):
@@ -135,7 +137,8 @@ class TestRotate(JoinTest):
         tab.open(f"http://{a.host}:7401/")
         wait_for("the advice", lambda: f"7401:{a.host}:7401" in tab.text("#ways"), 30)
         self.assertIn(f"https://{a.host}:7401/", tab.text("#detail"))
-        through_tunnel = a.run("curl", "-sf", "-AMozilla/5.0", "-HHost: localhost:7401", f"{a.host}:7401/status")
+        through_tunnel = a.run("curl", "-sf", "-AMozilla/5.0", "-HHost: localhost:7401", f"{a.host}:7401/status",
+                               "--oauth2-bearer", a.cli("token", "monitor", "page").strip())
         self.assertIn("Writes work", through_tunnel)
 
 

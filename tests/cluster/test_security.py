@@ -28,8 +28,7 @@ from rollout import Rollout
 from test_guest import GUEST, IDENTITY, NOLEADER, OK, Guest
 from test_users import SUFFIXES, mode, public_directory
 
-# The kernel tells whose a connection is, and tests may run as root. Who forwards for others
-# is nobody special.
+# With this, a request goes to the node's port: see owner_socket.py.
 STRANGER = {"X-Forwarded-For": "192.0.2.1"}
 ROLES = ["none", "monitor", "read", "write", "admin"]
 
@@ -125,15 +124,14 @@ class TestHttp(SecureTest):
             self.assertEqual(json.loads(text)["node_id"], node.id)
 
     def test_other_users_of_this_machine_need_a_token(self):
-        """Root and the daemon's user do not; curl shows it."""
-        url = f"http://127.0.0.1:{self.cluster[1].http_port}/status"
-        curl = ["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", url]
+        """On the socket, root and the daemon's user do not."""
+        curl = ["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", *self.cluster[1].curl("/status")]
         self.assertEqual(subprocess.run(curl, capture_output=True, text=True).stdout, "200")
         if os.geteuid() != 0:
             self.skipTest("only root can be another user")
         other = subprocess.run(curl, capture_output=True, text=True, user="nobody", group="nogroup",
                                extra_groups=[])
-        self.assertEqual(other.stdout, "401")
+        self.assertIn(other.stdout, ("000", "401"))  # the directory may keep that user out already
 
     def test_nobody_is_connected_to_for_a_stranger(self):
         """An order that names an address is judged before anybody looks there."""
@@ -167,7 +165,7 @@ class TestHttp(SecureTest):
     def test_a_program_of_root_may_use_any_name(self):
         port = self.cluster[1].http_port
         program = ["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}",
-                   "-H", f"Host: evil.example:{port}", f"http://127.0.0.1:{port}/status"]
+                   "-H", f"Host: evil.example:{port}", *self.cluster[1].curl("/status")]
         self.assertEqual(subprocess.run(program, capture_output=True, text=True).stdout, "200")
 
     def test_a_browser_may_use_the_nodes_own_names_only(self):
@@ -203,9 +201,8 @@ class TestHttp(SecureTest):
         self.assertIn("unknown_host", self.in_a_browser("evil.example"))
 
     @suite.extra
-    @unittest.skipUnless(os.geteuid() == 0, "needs root")
-    def test_a_browser_of_root_gets_in_by_the_right_name(self):
-        self.assertIn("is_leader", self.in_a_browser("127.0.0.1"))
+    def test_a_browser_passes_that_check_by_the_right_name(self):
+        self.assertNotIn("unknown_host", self.in_a_browser("127.0.0.1"))
 
 
 class TestNodes(SecureTest):
@@ -519,7 +516,7 @@ class TestNames(unittest.TestCase):
                     c.sql("CREATE TABLE t(x)")
 
 
-# Over TCP the groups of a user come from the list of users, so the member needs an account.
+# Over HTTP the groups of a user come from the list of users, so the member needs an account.
 GROUP = 65534
 USERS = {"root": {},
          "owner": {"user": 61001, "group": 61001, "extra_groups": []},
@@ -619,7 +616,8 @@ class TestUsers(SecureTest):
         def status(who):
             return self.run_as(who, "curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", "-X", method,
                                *(["-d", json.dumps({"sql": sql})] if sql else []),
-                               f"http://127.0.0.1:{self.cluster[1].http_port}{path}").stdout
+                               *(self.cluster[1].curl(path) if self.certificates else
+                                 [f"http://127.0.0.1:{self.cluster[1].http_port}{path}"])).stdout
         codes = {who: int(status(who)) for who in USERS}
         self.assertLess(codes["root"], 300 if sql else 500, codes)
         self.assertEqual(len({code for code in codes.values() if code not in (401, 403)}), 1, codes)
@@ -658,7 +656,7 @@ class TestUsers(SecureTest):
 
     def test_another_source_address_is_the_same_user(self):
         url = f"http://127.0.0.1:{self.cluster[1].http_port}/status"
-        for who, served in (("root", True), ("other", False)):
+        for who, served in (("root", not self.certificates), ("other", False)):
             done = self.run_as(who, "curl", "-sf", "--interface", "127.0.0.9", url)
             self.assertEqual(done.returncode, 0 if served else 22)
 
@@ -857,11 +855,12 @@ class TestOnTheNetwork(unittest.TestCase):
             self.assert_does_not_start(*flags)  # the first attempt made it no old installation
             self.assert_runs_and_warns(*flags, "--insecure")
 
-    def test_an_old_installation_goes_on(self):
+    def test_an_old_installation_needs_it_too(self):
         self.start()
         self.node.kill(harness.signal.SIGTERM)
         (self.node.dir / "no-strangers").unlink()
-        self.assert_runs_and_warns("--http", f"0.0.0.0:{self.node.http_port}")
+        self.assert_does_not_start("--http", f"0.0.0.0:{self.node.http_port}")
+        self.assert_runs_and_warns("--http", f"0.0.0.0:{self.node.http_port}", "--insecure")
 
 
 class TestMove(SecureTest):

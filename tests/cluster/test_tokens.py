@@ -213,6 +213,7 @@ class TestLimited(TokenTest):
     def test_an_empty_bearer_is_no_token(self):
         self.assert_error(self.ask("", "/status"), "token_needed")
         with self.connect(1) as c:
+            c.sock = self.cluster[1].connect()
             c.request("GET", "/status", headers={"Authorization": "Bearer "})
             self.assertEqual(c.getresponse().status, 200)
 

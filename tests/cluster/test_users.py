@@ -220,7 +220,7 @@ class TestAnotherUser(harness.ClusterTest):
         self.cluster.wait_converged(self.database)
         for n in self.cluster:
             n.dir.chmod(mode(n.dir) | 0o005)
-            files = [f for f in n.dir.iterdir() if f.name not in ("flotillad.pid", "flotilla.history")]
+            files = [f for f in n.dir.iterdir() if f.name not in ("flotillad.pid", "flotilla.history", "flotilla.id.http")]
             history = n.dir / "flotilla.history"  # can be passed through, to a moment whose name one was told
             self.assertEqual([mode(f) & 0o007 for f in (history, history / "moments")], [0o001, 0o001])
             files += [f for f in history.iterdir() if f.name != "moments"]

@@ -257,7 +257,7 @@ class TestPackages(unittest.TestCase):
                              "inactive\n")
 
     def leader_last(self):
-        leader = json.loads(self.ask(self.machines[0], "/status"))["leader"]["id"]
+        leader = json.loads(self.machines[0].run("flotilla", "sync-status", "-o", "json", check=False))["leader"]["id"]
         return sorted(self.machines, key=lambda m: m.id == leader)
 
     def removing_keeps_the_data(self, machine):
