@@ -66,7 +66,7 @@ static char *secret_file(const struct args *a)
     if (a->authority != NULL) {
         return format("%s", a->authority);
     }
-    if (a->dir == NULL && access(AUTHORITY_FILE, F_OK) == 0) {
+    if (a->dir == NULL && access(AUTHORITY_FILE, F_OK) == 0 && (layout_has_node(".") || !layout_is_for_databases("."))) {
         return format("%s", AUTHORITY_FILE);
     }
     file = format("%s/%s", dir, AUTHORITY_FILE);
@@ -132,7 +132,7 @@ static int revoke_name(const struct args *a)
     file = secret_file(a);
     /* A node's copy is one of many, so noting the name there would prove nothing. */
     has_authority = a->authority != NULL || (strstr(file, AUTHORITY_FILE) != NULL && access(file, R_OK) == 0 &&
-                                             !layout_is_node(a->dir) &&
+                                             !layout_has_node(a->dir != NULL ? a->dir : ".") &&
                                              (a->dir != NULL || strcmp(file, INSTALLED_AUTHORITY) != 0));
     rc = revoke_tokens(a, a->words[1], has_authority ? file : NULL, option_of(a, file));
     free(file);
