@@ -36,7 +36,7 @@ static struct
     char *source;            /* the file that shows that there are certificates; NULL: none */
     char *authorities;       /* PEM; NULL: none known */
     char token[TOKEN_BYTES]; /* "": none */
-    char signature[SIGNATURE_BYTES]; /* of the token; "": none */
+    char *key;               /* that signs the token: trust/signature.h; NULL: none */
     bool open_here;          /* loopback addresses are asked in plain text */
     bool only_monitors;
     bool is_group;           /* the token and the authorities are from GROUP_TOKEN_FILE */
@@ -70,12 +70,13 @@ static void make_token(const struct secrets *s)
     }
 }
 
-/* After a removal the secret alone proves nothing (trust/signature.h). path: the file that has this text. */
-static void sign_token(const char *path, const char *text)
+/* After a removal the secret alone proves nothing. path: the file that has this text. */
+static void take_key(const char *path, const char *text)
 {
     char *dir = directory_of(path), key[NODE_KEY_BYTES + 1];
 
-    (void)signature_make(dirfile_read(dir, NODE_KEY_FILE, key, sizeof key) == FLO_OK ? key : text, login.token, login.signature);
+    issue_forget(login.key);
+    login.key = format("%s", dirfile_read(dir, NODE_KEY_FILE, key, sizeof key) == FLO_OK ? key : text);
     explicit_bzero(key, sizeof key);
     free(dir);
 }
@@ -132,7 +133,7 @@ static int take_authority(const char *path, const char *option)
         login.authorities = only_certificates(text);
         if (login.token[0] == '\0') {
             make_token(&s);
-            sign_token(path, text);
+            take_key(path, text);
         }
         rc = CLI_OK;
     }
@@ -151,7 +152,7 @@ static int take_token(const char *path, const char *option)
     if (login.token[0] == '\0' && read_private(path, option, &text) == CLI_OK &&
         certificates_overlap(text, login.authorities) && pem_secrets(text, &s) == FLO_OK) {
         make_token(&s);
-        sign_token(path, text);
+        take_key(path, text);
     }
     cli_quiet = false;
     issue_forget(text);
@@ -207,7 +208,7 @@ void login_use(const char *pem, const char *token, const char *dir)
     if (token == NULL && pem_secrets(pem, &s) == FLO_OK) {
         make_token(&s);
     }
-    sign_token(path, pem);
+    take_key(path, pem);
     free(path);
 }
 
@@ -323,17 +324,31 @@ static int without_authority_cb(void *arg, char *remote, char *local, int remote
     return stays_here && !has_own_token() ? CURL_PREREQFUNC_OK : CURL_PREREQFUNC_ABORT;
 }
 
+static bool sign_for(const char *base, char out[SIGNATURE_BYTES])
+{
+    CURLU *url = must(curl_url());
+    char message[SIGNED_BYTES], *host = NULL;
+    bool ok = login.key != NULL && curl_url_set(url, CURLUPART_URL, base, CURLU_DEFAULT_SCHEME) == CURLUE_OK &&
+              curl_url_get(url, CURLUPART_HOST, &host, 0) == CURLUE_OK &&
+              signature_make(login.key, signature_message(login.token, host, message), out);
+
+    curl_free(host);
+    curl_url_cleanup(url);
+    return ok;
+}
+
 /* What does not apply is unset: the handle may have served another node before. */
 const char *login_prepare(CURL *c, const char *base)
 {
     bool encrypted = is_encrypted(base), shows_token = encrypted && login.token[0] != '\0';
-    bool signs = shows_token && login.signature[0] != '\0';
+    char signature[SIGNATURE_BYTES];
+    bool signs = shows_token && sign_for(base, signature);
     const char *socket = shows_token ? NULL : local_socket_of(base);
 
     curl_easy_setopt(c, CURLOPT_UNIX_SOCKET_PATH, socket);
     curl_easy_setopt(c, CURLOPT_HTTPAUTH, shows_token && !signs ? CURLAUTH_BEARER : CURLAUTH_BASIC);
     curl_easy_setopt(c, CURLOPT_XOAUTH2_BEARER, shows_token && !signs ? login.token : NULL);
-    curl_easy_setopt(c, CURLOPT_USERNAME, signs ? login.signature : NULL);
+    curl_easy_setopt(c, CURLOPT_USERNAME, signs ? signature : NULL);
     curl_easy_setopt(c, CURLOPT_PASSWORD, signs ? login.token : NULL);
     curl_easy_setopt(c, CURLOPT_PREREQFUNCTION,
                      needs_protection(base) && !encrypted && socket == NULL ? without_authority_cb : NULL);

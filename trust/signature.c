@@ -33,6 +33,14 @@ static void print(const char *signer, const uint8_t *raw, size_t n, char out[SIG
     sodium_bin2base64(out + at, SIGNATURE_BYTES - at, raw, n, VARIANT);
 }
 
+const char *signature_message(const char *text, const char *host, char out[SIGNED_BYTES])
+{
+    size_t n = strlen(host += host[0] == '[');
+
+    snprintf(out, SIGNED_BYTES, "%s %.*s", text, (int)(n - (n > 0 && strchr(".]", host[n - 1]) != nullptr)), host);
+    return out;
+}
+
 void node_key_make(char text[NODE_KEY_BYTES])
 {
     uint8_t seed[crypto_sign_SEEDBYTES];

@@ -79,17 +79,18 @@ static int await_leader(const struct args *nodes, json_t **status)
     return *status != NULL ? CLI_OK : ask_leader(nodes, status); /* prints the reason */
 }
 
+/* A member that is behind may not know this node yet, so it takes half of them. */
 static bool is_shut_out(const struct targets *t)
 {
     struct fetch f[MEMBERS_MAX];
-    bool yes = false;
+    unsigned n = 0;
 
     targets_ask(t, "/status", f);
     for (unsigned i = 0; i < t->n; i++) {
-        yes = yes || login_is_shut_out(f[i].json);
+        n += login_is_shut_out(f[i].json);
     }
     targets_forget(t, f);
-    return yes;
+    return 2 * n >= t->n;
 }
 
 /* The identity is compared, because another machine may have replaced this one under the same number. */

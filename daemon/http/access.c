@@ -21,6 +21,7 @@
 #include "daemon/base/owner_of.h"
 #include "daemon/http/http.h"
 #include "daemon/http/status_json.h"
+#include "daemon/members/removal.h"
 #include "daemon/members/tokens.h"
 
 /* ---- Tokens ---------------------------------------------------------------------------------- */
@@ -189,9 +190,29 @@ struct rights
     enum access limit;
 };
 
+/* The command signs for the host that it calls, so a removed machine that it calls gets nothing to show to others. */
+void access_signer(const struct http_request *req, const char *text, const char *signature, char signer[NODE_KEY_BYTES])
+{
+    const struct credentials *c = req->node->credentials;
+    const char *called = header(req->c, "Host");
+    char host[256], message[SIGNED_BYTES];
+
+    signer[0] = '\0';
+    access_host(called != NULL ? called : "", host, sizeof host);
+    if (host[0] != '\0' && (address_is_loopback(called) || in_certificate(c, host))) {
+        (void)signature_check(signature, signature_message(text, host, message), c->pass->bundle.authorities, signer);
+    }
+}
+
 static enum access judge_token(struct http_request *req, const char *text, const char *signature)
 {
-    switch (tokens_judge(req->node, text, signature, &req->token, &req->history_from)) {
+    const struct secrets *s = &req->node->credentials->pass->bundle.secrets;
+    char signer[NODE_KEY_BYTES] = "";
+
+    if (signature[0] != '\0' && (removal_exposes(req->node, s->bytes[0]) || removal_exposes(req->node, s->bytes[s->n - 1]))) {
+        access_signer(req, text, signature, signer);
+    }
+    switch (tokens_judge(req->node, text, signer, &req->token, &req->history_from)) {
         case FLO_OK:
             return ACCESS_OK;
         case FLO_NOTFOUND:

@@ -23,6 +23,9 @@ bool access_token(const char *authorization, char token[TOKEN_BYTES], char user[
 /* The host in "host:port", without brackets and a port; "" if it does not fit. */
 void access_host(const char *address, char *out, size_t size);
 
+/* Who has signed this token or invitation for this node, as from signature_check. The node has a certificate. */
+void access_signer(const struct http_request *req, const char *text, const char *signature, char signer[NODE_KEY_BYTES]);
+
 /* The first step: sets req->shown, req->token and req->history_from. */
 void access_identify(struct http_request *req);
 

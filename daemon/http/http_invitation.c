@@ -62,6 +62,9 @@ static enum MHD_Result hand_over(struct http_request *req, const struct invitati
     if (rc == FLO_NOTFOUND) {
         return refuse(req, MHD_HTTP_FORBIDDEN, "invitation_ended", "the invitation has ended with a member's removal: " INVITE_AGAIN);
     }
+    if (rc == FLO_IDENTITY) {
+        return refuse(req, MHD_HTTP_FORBIDDEN, "invitation_unsigned", "use 'flotilla join' of this node's release");
+    }
     if (rc != FLO_OK && rc != FLO_VERSION) { /* beside 0.5.0, nothing can be counted */
         return refuse(req, MHD_HTTP_SERVICE_UNAVAILABLE, "not_recorded", "the cluster has not yet recorded this use of the "
                       "invitation: try again, and see 'flotilla status' on a member");
@@ -104,8 +107,6 @@ enum MHD_Result http_invitation(struct http_request *req, const char *path, cons
     if (tokens_are_revoked(req->node, i.name)) {
         return refuse(req, MHD_HTTP_FORBIDDEN, "invitation_revoked", "the invitation was revoked: " INVITE_AGAIN);
     }
-    if (!signature_check(signature, text, "", machine)) {
-        return refuse(req, MHD_HTTP_FORBIDDEN, "invitation_unsigned", "use 'flotilla join' of this node's release");
-    }
+    access_signer(req, text, signature, machine);
     return hand_over(req, &i, text, machine);
 }

@@ -70,6 +70,10 @@ static enum MHD_Result begin_step(const struct http_request *req)
     if (o.added == NULL) {
         return MHD_NO;
     }
+    if (!req->node->view.ready) { /* it may have missed the caller's removal */
+        issue_forget(o.added);
+        return http_reply_error(req->c, MHD_HTTP_SERVICE_UNAVAILABLE, "no_leader", "this node has no leader: try again", NULL);
+    }
     MHD_http_unescape(o.added);
     if (o.step < 1 || o.step > 3 || o.to == 0 || (o.step == 1 && issue_newest(o.added) != o.to)) {
         issue_forget(o.added);

@@ -17,7 +17,8 @@
  *
  * Somebody whom the log introduced but who never came into the configuration
  * (an order that nobody gave again), or who left it by force (recovery), is
- * taken back out of the log by whoever leads, after CLEANUP_MS. */
+ * taken back out of the log by whoever leads, after CLEANUP_MS. One that has left
+ * is shut out at once. */
 #include "daemon/leader/membership_impl.h"
 
 #include <inttypes.h>
@@ -445,7 +446,8 @@ static void tidy(struct membership *m)
         m->cleanup_since = 0;
     } else if (m->cleanup_since == 0) {
         m->cleanup_since = now(m);
-    } else if (now(m) - m->cleanup_since >= CLEANUP_MS && removal_shut_out(m->node, &m->shut_out, k->rec.id, "")) {
+    } else if ((now(m) - m->cleanup_since >= CLEANUP_MS || removal_has_left(m->node, k)) &&
+               removal_shut_out(m->node, &m->shut_out, k->rec.id, "") && now(m) - m->cleanup_since >= CLEANUP_MS) {
         rec = k->rec;
         rec.removed = true;
         record(m, &rec); /* and the next one right after it */

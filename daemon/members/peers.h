@@ -21,6 +21,7 @@
 #include "daemon/status/health_rules.h"
 #include "daemon/status/status.h"
 #include "daemon/raft/transport.h"
+#include "trust/signature.h"
 
 #define PEER_TICK_MS 100
 #define PEER_IDLE_MS 500 /* between the reports of an idle node */
@@ -150,6 +151,7 @@ struct peer
     uint64_t used_url; /* the hash of the archive URL in the peer's memo (daemon/history/memo.h) */
     uint64_t stored_denylist; /* its digest; see revocation.h */
     uint32_t format; /* of log entries that it reads; 0: not heard yet */
+    char key[NODE_KEY_BYTES]; /* that it has last shown, or "": removal.h */
     struct peer_db *dbs; /* owned; in the order of their names */
     unsigned n_dbs;
     bool leaves_out;     /* the databases that it has closed: see peer_has */

@@ -2,12 +2,14 @@
 #include "daemon/members/removal.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "core/error.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/link.h"
 #include "daemon/base/log.h"
+#include "daemon/members/members.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/registry.h"
 #include "daemon/members/voters.h"
@@ -44,6 +46,40 @@ static bool is_settled(int proposed)
     return proposed == FLO_OK || proposed == FLO_VERSION;
 }
 
+static uint64_t configuration_index(const struct node *n)
+{
+    return n->raft.configuration_uncommitted_index != 0 ? n->raft.configuration_uncommitted_index
+                                                        : n->raft.configuration_committed_index;
+}
+
+bool removal_has_left(const struct node *n, const struct known_member *k)
+{
+    return k->index > 0 && k->index < configuration_index(n) && !k->rec.removed && voters_role(n, k->rec.id) < 0;
+}
+
+/* A key counts from just before its node enters the configuration, until it has left that for certain. */
+static bool counts(const struct node *n, const struct registry_entry *e, const char *key)
+{
+    return has_key(e, key) && (voters_role(n, (uint32_t)strtoul(e->key + strlen(PREFIX), nullptr, 10)) >= 0 ||
+                               e->index > configuration_index(n) || n->raft.configuration_uncommitted_index != 0);
+}
+
+/* After --recover, the old machines must get no moment between the start and the pepper. */
+static bool awaits_pepper(const struct node *n)
+{
+    char key[KEY_BYTES];
+    bool has_any_left = false;
+
+    if (!n->raft_started || n->raft.configuration.n != 1 || n->credentials->pepper.index > configuration_index(n) ||
+        registry_find(n, key_of(n->settings.id, key)) == nullptr) {
+        return false;
+    }
+    for (unsigned i = 0; i < n->members->n; i++) {
+        has_any_left |= removal_has_left(n, &n->members->list[i]);
+    }
+    return has_any_left;
+}
+
 /* ---- The leader ---------------------------------------------------------------------------- */
 
 /* If the leader holds the authority, the new node may have got it from an invitation. */
@@ -56,6 +92,25 @@ bool removal_set_key(struct node *n, uint32_t id, const char *key)
     }
     snprintf(value, sizeof value, "%s%s", key, n->credentials->renewal.has_file ? HOLDS : "");
     return is_settled(registry_propose(n, name, key[0] != '\0' ? value : nullptr));
+}
+
+/* Records the keys that this node has seen. A member that is down, or was upgraded last, has not recorded its own, and
+ * the pepper would shut it out too. True: none of them is missing. */
+static bool record_keys(struct node *n)
+{
+    char name[KEY_BYTES];
+    bool has_all = n->credentials->pass->signature[0] == '\0' || registry_find(n, key_of(n->settings.id, name)) != nullptr ||
+                   voters_format(n) < ENTRY_FORMAT_REGISTRY;
+
+    for (struct peer *p = n->peers->list; p < n->peers->list + n->peers->n; p++) {
+        if (p->link != nullptr && p->link->channel != nullptr && p->link->channel->seal == &tls_seal) {
+            snprintf(p->key, sizeof p->key, "%s", tls_signer(p->link->channel->state));
+        }
+        if (n->view.id == n->settings.id && voters_role(n, p->id) >= 0 && registry_find(n, key_of(p->id, name)) == nullptr) {
+            has_all &= removal_set_key(n, p->id, p->key);
+        }
+    }
+    return has_all;
 }
 
 bool removal_shut_out(struct node *n, struct shut_out *s, uint32_t id, const char *successor)
@@ -74,17 +129,32 @@ bool removal_shut_out(struct node *n, struct shut_out *s, uint32_t id, const cha
         s->id = id;
         pepper_next(&c->pepper, &c->pass->bundle.secrets, has_held ? id : 0, s->pepper);
     }
-    return removal_set_key(n, id, successor) && is_settled(registry_propose(n, PEPPER_KEY, s->pepper));
+    /* A successor's `join` must be accepted throughout. Otherwise the entry stays until the pepper names the holder. */
+    return record_keys(n) && (successor[0] == '\0' || removal_set_key(n, id, successor)) &&
+           is_settled(registry_propose(n, PEPPER_KEY, s->pepper)) && removal_set_key(n, id, successor);
 }
 
 /* ---- Every node ---------------------------------------------------------------------------- */
 
-bool removal_is_member_key(const struct node *n, const char *key)
+bool removal_exposes(const struct node *n, const uint8_t secret[SECRET_BYTES])
 {
-    const struct registry_entry *e;
+    return pepper_exposes(&n->credentials->pepper, secret) || awaits_pepper(n);
+}
 
+bool removal_trusts_signer(const struct node *n, const char *signer)
+{
+    const struct credentials *c = n->credentials;
+    const struct registry_entry *e;
+    char own[KEY_BYTES];
+
+    if (strcmp(signer, SIGNER_AUTHORITY) == 0) {
+        return c->pepper.holder == 0 && !(c->renewal.has_file && awaits_pepper(n));
+    }
+    if (awaits_pepper(n)) {
+        return has_key(registry_find(n, key_of(n->settings.id, own)), signer);
+    }
     for (size_t at = 0; (e = registry_table_next(registry_current(n), PREFIX, &at)) != nullptr;) {
-        if (has_key(e, key)) {
+        if (counts(n, e, signer)) {
             return true;
         }
     }
@@ -100,7 +170,7 @@ bool removal_trusts(void *data, uint32_t id, const struct channel *ch)
     if (!is_exposed(n) || ch->seal != &tls_seal) {
         return true;
     }
-    return has_key(registry_find(n, key_of(id, key)), tls_signer(ch->state)) ||
+    return counts(n, registry_find(n, key_of(id, key)), tls_signer(ch->state)) ||
            tls_knows_pepper(ch->state, n->credentials->pepper.words[0]);
 }
 
@@ -133,6 +203,7 @@ void removal_tick(struct node *n)
     if (!has_certificate(n) || c->pass->signature[0] == '\0' || voters_role(n, n->settings.id) < 0) {
         return;
     }
+    (void)record_keys(n);
     e = registry_find(n, key_of(n->settings.id, key));
     snprintf(value, sizeof value, "%.*s%s", (int)strcspn(c->pass->signature, "."), c->pass->signature,
              c->renewal.has_file || (e != nullptr && strstr(e->value, HOLDS) != nullptr) ? HOLDS : "");

@@ -2,8 +2,8 @@
  *
  * - Each member has its public key (trust/signature.h) in the registry: node-NUMBER is the key, followed by
  *   " authority" if the node has ever held that.
- * - Once a node has left Raft's configuration, and so gets no more entries, the leader deletes its key, and then
- *   writes a new pepper (trust/pepper.h).
+ * - Once a node has left Raft's configuration, and so gets no more entries, its key no longer counts, and the
+ *   leader writes a new pepper (trust/pepper.h).
  * - From then on a certificate alone admits no node. It must be signed with that member's key, or come with a proof
  *   of the pepper. The first serves a member that has missed the removal; the second one whose key this node has missed.
  * - Guests' keys and the group's token are made with the pepper. Other tokens: tokens.h.
@@ -15,6 +15,7 @@
 #include "trust/pepper.h"
 
 struct channel;
+struct known_member;
 struct node;
 struct node_status;
 
@@ -30,7 +31,12 @@ struct shut_out
 bool removal_set_key(struct node *n, uint32_t id, const char *key);
 bool removal_shut_out(struct node *n, struct shut_out *s, uint32_t id, const char *successor);
 
-bool removal_is_member_key(const struct node *n, const char *key);
+/* Has this member left Raft's configuration, rather than not entered it yet? */
+bool removal_has_left(const struct node *n, const struct known_member *k);
+
+/* May a removed machine have this secret of the node's? If so, may the signer (trust/signature.h) still use it? */
+bool removal_exposes(const struct node *n, const uint8_t secret[SECRET_BYTES]);
+bool removal_trusts_signer(const struct node *n, const char *signer);
 
 /* The transport's hook `trusts`; data is the node. */
 bool removal_trusts(void *data, uint32_t id, const struct channel *ch);
@@ -38,7 +44,7 @@ bool removal_trusts(void *data, uint32_t id, const struct channel *ch);
 /* Put the registry's pepper into effect. True: it is new, and the links of other nodes were judged again. */
 bool removal_follow(struct node *n);
 
-/* Keeps this node's key in the registry. */
+/* Keeps the members' keys in the registry. */
 void removal_tick(struct node *n);
 
 void removal_status(const struct node *n, struct node_status *s);

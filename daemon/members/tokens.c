@@ -36,6 +36,7 @@ struct token_record token_record_of(const struct registry_entry *e)
     r.fingerprint = strtoull(e->value, &at, 16);
     r.last_day = (uint32_t)strtoul(at, &at, 10);
     r.machines = (uint32_t)strtoul(at, &at, 10);
+    r.pepper = strtoull(at, &at, 10);
     return r;
 }
 
@@ -58,44 +59,35 @@ bool tokens_may_have(const struct node *n, const char *name)
 
 int tokens_record(struct node *n, const struct token_record *r)
 {
-    char key[KEY_BYTES], value[64];
+    char key[KEY_BYTES], value[80];
 
     if (tokens_are_revoked(n, r->name)) {
         return FLO_LOST;
     }
-    snprintf(value, sizeof value, "%" PRIx64 " %" PRIu32 " %" PRIu32, r->fingerprint, r->last_day, r->machines);
+    snprintf(value, sizeof value, "%" PRIx64 " %" PRIu32 " %" PRIu32 " %" PRIu64, r->fingerprint, r->last_day, r->machines,
+             n->credentials->pepper.index);
     return registry_find(n, key_of(r, key)) != nullptr ? FLO_OK : registry_propose(n, key, value);
 }
 
 /* ---- Tokens -------------------------------------------------------------------------------- */
 
+/* By an invitation that was made since the last removal. */
 static bool has_admitted(const struct node *n, const char *machine)
 {
     const struct registry_entry *e;
 
+    if (machine[0] == '\0' || !pepper_exposes_any(&n->credentials->pepper, &n->credentials->pass->bundle.secrets)) {
+        return false;
+    }
     for (size_t at = 0; (e = registry_table_next(registry_current(n), TOKENS_PREFIX INVITATION_NAME_PREFIX, &at)) != nullptr;) {
-        if (e->index > n->credentials->pepper.index && strstr(e->value, machine) != nullptr) {
+        if (token_record_of(e).pepper == n->credentials->pepper.index && strstr(e->value, machine) != nullptr) {
             return true;
         }
     }
     return false;
 }
 
-static bool is_signed_here(const struct node *n, const char *text, const char *signature)
-{
-    const struct credentials *c = n->credentials;
-    char signer[NODE_KEY_BYTES];
-
-    if (!signature_check(signature, text, c->pass->bundle.authorities, signer)) {
-        return false;
-    }
-    if (strcmp(signer, SIGNER_AUTHORITY) == 0) {
-        return c->pepper.holder == 0;
-    }
-    return removal_is_member_key(n, signer) || has_admitted(n, signer);
-}
-
-int tokens_judge(struct node *n, const char *text, const char *signature, struct token *t, uint64_t *history_from)
+int tokens_judge(struct node *n, const char *text, const char *signer, struct token *t, uint64_t *history_from)
 {
     const struct credentials *c = n->credentials;
     const struct secrets *s = &c->pass->bundle.secrets;
@@ -103,7 +95,7 @@ int tokens_judge(struct node *n, const char *text, const char *signature, struct
     struct token_record r = {};
     char key[KEY_BYTES];
     int rc = token_check(s, text, time(nullptr), t);
-    bool is_exposed = rc == FLO_OK && pepper_exposes(&c->pepper, s->bytes[t->secret]);
+    bool is_exposed = rc == FLO_OK && removal_exposes(n, s->bytes[t->secret]);
 
     *history_from = 0;
     if (rc == FLO_IDENTITY && c->pepper.index != 0) { /* the group's token, after a removal */
@@ -117,7 +109,7 @@ int tokens_judge(struct node *n, const char *text, const char *signature, struct
     }
     /* Every node makes the same text for these two, so a record would let a removed one in. */
     if (strcmp(t->name, TOKEN_OWN_NAME) == 0 || strcmp(t->name, TOKEN_GROUP_NAME) == 0) {
-        return !is_exposed || is_signed_here(n, text, signature) ? FLO_OK : FLO_NOTFOUND;
+        return !is_exposed || removal_trusts_signer(n, signer) || has_admitted(n, signer) ? FLO_OK : FLO_NOTFOUND;
     }
     memcpy(r.name, t->name, sizeof r.name);
     token_hash(text, r.hash);
@@ -149,7 +141,10 @@ int tokens_admit(struct node *n, const struct invitation *i, const char *text, c
     memcpy(r.name, i->name, sizeof r.name);
     token_hash(text, r.hash);
     e = registry_find(n, key_of(&r, key));
-    if (e != nullptr ? e->index < c->pepper.index : pepper_exposes_any(&c->pepper, &c->pass->bundle.secrets)) {
+    if (strlen(machine) != NODE_KEY_BYTES - 2) { /* no node's key */
+        return voters_format(n) < ENTRY_FORMAT_REGISTRY ? FLO_VERSION : FLO_IDENTITY;
+    }
+    if (e != nullptr ? token_record_of(e).pepper != c->pepper.index : removal_exposes(n, c->pass->bundle.secrets.bytes[0])) {
         return FLO_NOTFOUND;
     }
     if (e == nullptr) {
@@ -161,7 +156,7 @@ int tokens_admit(struct node *n, const struct invitation *i, const char *text, c
     for (const char *p = e->value; *p != '\0'; p++) {
         n_blanks += *p == ' ';
     }
-    if (n_blanks - 2 >= token_record_of(e).machines) {
+    if (n_blanks - 3 >= token_record_of(e).machines) {
         return FLO_FULL;
     }
     snprintf(value, sizeof value, "%s %s", e->value, machine);

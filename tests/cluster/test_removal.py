@@ -3,6 +3,7 @@
 
 Everything is aimed at nodes that the test started, in its own network."""
 import ctypes
+import re
 import shutil
 import socket
 import ssl
@@ -105,6 +106,39 @@ class TestRemovedMachine(RemovalTest):
         a.kill()
         away.cli("cluster", "start")
         self.assertEqual(away.sql("UPDATE t SET v = v + 1 RETURNING v"), "43")
+
+    def test_what_a_command_has_shown_to_it_is_of_no_use_elsewhere(self):
+        a, b, gone = self.cluster(3)
+        a.cli("member", "remove", 3)
+        gone.kill()
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(gone.dir / "flotilla.pem")
+        with gone.inside(), context.wrap_socket(socket.create_server((gone.host, 7401)), server_side=True) as server:
+            server.settimeout(60)
+            with a.inside():
+                command = subprocess.Popen([harness.CLI, "status", "--nodes", f"{gone.host}:7401"], cwd=a.dir,
+                                           env=harness.child_environment(), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            with server.accept()[0] as connection:
+                shown = re.search("Authorization: .*", connection.recv(4096).decode())[0].strip()
+        command.wait(60)
+        for host in b.host, gone.host:
+            self.assertIn("token_not_recorded", lab.run("curl", "-sk", "-H", shown, "-H", f"Host: {host}", f"https://{b.host}:7401/status"))
+
+    def test_after_a_recovery_the_old_machines_are_refused_from_the_start(self):
+        a, b, c = self.cluster(3)
+        for m in a, b, c:
+            m.kill()
+        def recover(what):
+            return a.begin("--config", a.dir / "flotillad.conf", "--recover", what, program=harness.DAEMON).communicate(timeout=60)[0]
+        self.assertIn("cluster of one", recover(re.search(r"--recover (\S+)\n", recover("show"))[1]))
+        thief = self.made_away(shutil.copy(b.dir / "authority.pem", self.base), "admin", "thief")
+        start = a.begin("cluster", "start")
+        wait_for("its port", lambda: ":7401" in a.run("ss", "-tlnH"))
+        self.assertEqual(self.ask(a, thief), "401")
+        start.communicate(timeout=60)
+        for old in b, c:
+            self.assertIn("member was removed", old.cli("token", "admin", "x", code=1))
+        a.cli("token", "admin", "own")
 
 
 class TestInvitationCount(RemovalTest):
