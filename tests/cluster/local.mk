@@ -169,7 +169,7 @@ cluster_tests = $(patsubst %,tests/cluster/test_%.py,$(1))
 # fault proxy, the workers for SQL and for changes, the watchdog, the archiver, `run`, the other commands.
 PROGRAM_TESTS = $(call cluster_tests,resync guest group joint \
     outcomes hrana kv changes changes_sql changes_filter watchdog archive s3 run_calls run_others singleton \
-    join fork undo undo_late prompt rewind) tests/cli/test_load.py
+    join removal purge erased archive_keys fork undo undo_late prompt rewind) tests/cli/test_load.py
 OTHER_CLUSTER_TESTS = $(filter-out $(PROGRAM_TESTS),$(CLI_TESTS) $(CLUSTER_TESTS))
 # They restart daemons or keep them busy, and suspend none for long.
 SHIPPED_TESTS = $(call cluster_tests,zero_downtime replication limits lifecycle kv)

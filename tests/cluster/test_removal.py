@@ -12,6 +12,8 @@ import subprocess
 
 import harness
 import lab
+import releases
+import suite
 from harness import wait_for
 from machines import JoinTest
 
@@ -19,6 +21,11 @@ PROBE = 3  # core/handshake.h
 XXH3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
 XXH3.restype = ctypes.c_uint64
 CLUSTER = XXH3(b"flotilla", ctypes.c_size_t(8))
+
+
+def registry_of(machine):
+    file = machine.dir / "flotilla.pem.registry"
+    return file.read_text() if file.exists() else ""
 
 
 class RemovalTest(JoinTest):
@@ -40,7 +47,7 @@ class TestRemovedMachine(RemovalTest):
         copy = shutil.copy(gone.dir / "authority.pem", self.base)
         unused, used = a.cli("token", "read", "unused").strip(), self.made_away(copy, "read", "used")
         invitation, group_token = gone.invite(), (a.dir / "flotilla.pem.group").read_text().split()[0]
-        wait_for("its record", lambda: self.ask(b, used) == "200" and "token/used/" in (a.dir / "flotilla.pem.registry").read_text())
+        wait_for("its record", lambda: self.ask(b, used) == "200" and "token/used/" in registry_of(a))
         with self.writing(a, b):
             gone.cli("member", "remove", 3)
         for command in ("sql", "app", "UPDATE t SET v = 0"), ("config", "set", "history", "2d"), ("token", "admin", "x"), ("invite",):
@@ -51,7 +58,7 @@ class TestRemovedMachine(RemovalTest):
         expected = {unused: "200", used: "200", b.cli("token", "read", "later").strip(): "200", group_token: "401",
                     self.made_away(copy, "read", "used"): "401", self.made_away(copy, "admin", "thief"): "401"}
         wait_for("the group's new token", lambda: self.ask(b, (a.dir / "flotilla.pem.group").read_text().split()[0]) == "200")
-        wait_for("the saved registry", lambda: "token/later/" in (b.dir / "flotilla.pem.registry").read_text())
+        wait_for("the saved registry", lambda: "token/later/" in registry_of(b))
         self.assertEqual({token: self.ask(a, token) for token in expected}, expected)
         self.assertIn("cert rotate", a.status())
         self.assertEqual(a.begin("status").wait(60), 1)
@@ -97,7 +104,7 @@ class TestRemovedMachine(RemovalTest):
     def test_a_member_that_has_missed_removals_and_new_members_returns(self):
         a, b, away, *_ = self.cluster(5)
         a.cli("member", "remove", 4)
-        wait_for("it to know the first removal", lambda: "pepper" in (away.dir / "flotilla.pem.registry").read_text())
+        wait_for("it to know the first removal", lambda: "pepper" in registry_of(away))
         away.kill()
         a.cli("member", "remove", 5)
         new = self.machine()
@@ -139,6 +146,32 @@ class TestRemovedMachine(RemovalTest):
         for old in b, c:
             self.assertIn("member was removed", old.cli("token", "admin", "x", code=1))
         a.cli("token", "admin", "own")
+
+
+@suite.release
+class TestAfterAnUpgrade(RemovalTest):
+
+    def test_tokens_in_use_and_a_member_that_was_down_outlast_a_removal(self):
+        old = {"program": releases.released() / "cli/flotilla", "env": {"FLOTILLAD": ""}}
+        a, down, last = (self.machine() for _ in range(3))
+        invitation = a.json("init", **old)["invitation"]
+        for m in down, last:
+            m.cli("join", invitation, **old)
+        used, unused = (a.cli("token", "read", name, **old).strip() for name in ("used", "unused"))
+        for m in down, a:
+            m.kill()
+            m.cli("cluster", "start")
+        wait_for("it to be seen", lambda: all(m["connected"] for m in a.json("member", "list")["members"]))
+        for m in down, last:
+            m.kill()
+        last.cli("cluster", "start")
+        if a.json("member", "list")["leader"]["id"] != 1:  # only that node knows that all are upgraded
+            a.cli("transfer", "--node", 1)
+        wait_for("its record", lambda: self.ask(a, used) == "200" and "token/used/" in registry_of(a))
+        self.machine().cli("join", a.invite())
+        a.cli("member", "remove", 3)
+        down.cli("cluster", "start")
+        self.assertEqual([self.ask(down, token) for token in (used, unused)], ["200", "401"])
 
 
 class TestInvitationCount(RemovalTest):
