@@ -35,7 +35,7 @@ static bool is_due(const struct registry_table *t, const struct registry_line *c
 }
 
 /* A table that is full is so on all nodes. */
-static void set(struct node *n, const char *key, const char *value, uint64_t index)
+void registry_set(struct node *n, const char *key, const char *value, uint64_t index)
 {
     if (registry_table_set(&n->registry->log, key, value, index) == FLO_NOMEM) {
         log_error("fsm_stopped", "what=registry reason=%s", log_quote(flo_strerror(FLO_NOMEM)));
@@ -52,7 +52,7 @@ bool registry_apply(struct node *n, struct cursor body, uint64_t index)
         return false;
     }
     if (is_due(&n->registry->log, &change)) {
-        set(n, change.key, change.value, index);
+        registry_set(n, change.key, change.value, index);
     }
     return true;
 }

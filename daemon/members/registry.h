@@ -55,4 +55,7 @@ bool registry_apply(struct node *n, struct cursor body, uint64_t index);
 bool registry_decode(struct node *n, struct cursor *c);
 int registry_encode(const struct node *n, struct buf *out);
 
+/* For a change that follows from another record, and so is the same on all nodes. Aborts without memory. */
+void registry_set(struct node *n, const char *key, const char *value, uint64_t index);
+
 #endif
