@@ -16,6 +16,7 @@
 #include "cli/restore.h"
 #include "core/clock.h"
 #include "core/error.h"
+#include "core/wire.h"
 #include "dialect/dialect.h"
 
 static const char usage[] =
@@ -30,7 +31,8 @@ static const char usage[] =
     "Replace the content of a database on all nodes, in one transaction. Readers see\n"
     "the old content until the commit, and it stays in the history afterwards. A\n"
     "missing database is created. A database that is damaged on all nodes is dropped\n"
-    "first, and its files are kept.\n"
+    "first, and its files are kept. A new database gets the permissions that DB has\n"
+    "or had. One from an archive has mode 600 if this cluster does not know them.\n"
     "\n"
     "  DB               the name of the database; with --from and without DB: all\n"
     "  FILE             an SQLite database; it is only read\n"
@@ -193,6 +195,9 @@ bool restore_is_there(struct restore_to *to, const char *db, const struct ltx_he
     cli_quiet = true; /* the restore itself will say what is wrong */
     is_there = to->args->as == NULL || import_name(to->dir, to->args->as, false, name);
     db_path(path, to->dir, name, "");
+    if (is_there && m->position.txid == 0 && access(path, F_OK) != 0) {
+        is_there = import_inherit(to->dir, name, WIRE_LIKE_ARCHIVED, db, to->timeout_s);
+    }
     is_there = is_there && (m->position.txid > 0 || import_make(to->dir, name, to->timeout_s)) &&
                access(path, F_OK) == 0 && file_check_for_writing(path) && file_check_beside(path) &&
                !import_needs_repair(to->dir, name, to->timeout_s) &&
@@ -216,7 +221,7 @@ bool restore_is_there(struct restore_to *to, const char *db, const struct ltx_he
 
 json_t *restore_new(const struct restore_to *to, const char *db, const struct draft *d, bool *in_doubt)
 {
-    struct import_order order = {to->args, to->dir, db, "restore", to->timeout_s, NULL, ""};
+    struct import_order order = {to->args, to->dir, db, "restore", to->timeout_s, NULL, "", db, true};
     char path[DB_PATH_BYTES];
     struct source s = {0};
     json_t *result = NULL;
@@ -251,7 +256,7 @@ int restore_moment(struct restore_to *to, const char *db, struct source *s, cons
     }
     s->moment = &m->position;
     rc = import_into(s,
-                     &(struct import_order){a, to->dir, name, "restore", to->timeout_s, ask, what},
+                     &(struct import_order){a, to->dir, name, "restore", to->timeout_s, ask, what, db, to->is_of_dropped},
                      &im);
     if (rc == CLI_OK) {
         json_array_append_new(to->results, result_json(s, &im, m));

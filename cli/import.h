@@ -70,6 +70,9 @@ bool import_node_answers(const char *dir);
 bool import_make(const char *dir, const char *name, unsigned timeout_s);
 bool import_make_folder(const char *dir, const char *name, unsigned timeout_s);
 
+/* See WIRE_VERB_LIKE. If that restricts the database, the node makes it now. False after a complaint. */
+bool import_inherit(const char *dir, const char *name, char kind, const char *source, unsigned timeout_s);
+
 /* ---- The database (import_copy.c) ---------------------------------------- */
 
 struct import_into
@@ -119,6 +122,8 @@ struct import_order
     unsigned timeout_s;
     import_ask *ask; /* NULL: nothing is ever replaced */
     const char *what;
+    const char *like; /* a new database gets the permissions that this one has or had; NULL: the default */
+    bool is_of_dropped; /* the content may be of a dropped one: then an existing database gets them, too */
 };
 
 /* If no node has the files of the database at path, a restore frees its name (restore_lost.c).

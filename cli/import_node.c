@@ -19,6 +19,7 @@
 #include "history/track.h"
 
 #define CONNECT_MS 2000
+#define AGAIN_MS 5
 
 struct search
 {
@@ -296,4 +297,31 @@ bool import_make(const char *dir, const char *name, unsigned timeout_s)
     }
     client_close(&c);
     return rc == FLO_OK;
+}
+
+/* While a member runs 0.5.0, permissions are each node's own; such a daemon does not know the verb. */
+bool import_inherit(const char *dir, const char *name, char kind, const char *source, unsigned timeout_s)
+{
+    struct wire_msg m = {.type = MSG_ADMIN}, answer;
+    int64_t deadline = uptime_ms() + (int64_t)timeout_s * 1000;
+    struct client c;
+    int rc;
+
+    snprintf(m.admin.verb, sizeof m.admin.verb, WIRE_VERB_LIKE "%c%s", kind, source);
+    snprintf(m.admin.arg, sizeof m.admin.arg, "%s", name);
+    client_init(&c, dir);
+    while ((rc = client_call(&c, &m, &answer, deadline + CONNECT_MS)) == FLO_OK) {
+        rc = answer.type == MSG_RESULT ? (int)answer.result.code : FLO_PROTOCOL;
+        if ((rc != FLO_BUSY && rc != FLO_NOTLEADER) || uptime_ms() >= deadline) {
+            break;
+        }
+        sleep_ms(AGAIN_MS);
+    }
+    client_close(&c);
+    if (rc == FLO_OK || rc == FLO_NOTFOUND || rc == FLO_VERSION || rc == FLO_INVALID) { /* or the write is refused */
+        return rc != FLO_OK || import_make(dir, name, timeout_s);
+    }
+    complain("%s: its permissions could not be recorded (%s), so nothing was written: is a majority of nodes up?",
+             db_label(name), flo_strerror(rc));
+    return false;
 }

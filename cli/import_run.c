@@ -11,6 +11,7 @@
 #include "cli/databases.h"
 #include "cli/files.h"
 #include "cli/import.h"
+#include "core/wire.h"
 
 /* The node's user could have root write over any database of the machine. */
 static int check_replica(const char *path)
@@ -37,6 +38,13 @@ int import_into(const struct source *s, const struct import_order *o, struct imp
     if (rc == CLI_OK && o->ask != NULL && !into.is_damaged) {
         rc = o->ask(&into, o->args, o->what);
     }
+    if (rc == CLI_OK && o->like != NULL && (!into.had_content || o->is_of_dropped)) {
+        char kind = !into.had_content && o->args->archive != NULL ? WIRE_LIKE_ARCHIVED
+                    : o->is_of_dropped                            ? WIRE_LIKE_DROPPED
+                                                                  : WIRE_LIKE_PRESENT;
+
+        rc = import_inherit(o->dir, o->name, kind, o->like, o->timeout_s) ? CLI_OK : CLI_REFUSED;
+    }
     if (rc == CLI_OK) {
         progress_begin(&progress, o->command);
         rc = import_copy(s, &into, &progress, out);
@@ -53,7 +61,7 @@ int import_into(const struct source *s, const struct import_order *o, struct imp
 int import_file(const struct args *a, const char *command, import_ask *ask)
 {
     char name[DB_NAME_MAX + 1], *dir = NULL;
-    struct import_order o = {a, NULL, name, command, IMPORT_TIMEOUT_S, ask, a->words[0]};
+    struct import_order o = {a, NULL, name, command, IMPORT_TIMEOUT_S, ask, a->words[0], ask != NULL ? name : NULL, false};
     struct imported im;
     struct source s;
     int rc;

@@ -17,6 +17,7 @@ struct restore_to
     unsigned timeout_s;
     json_t *results; /* owned; an object for each database that was restored */
     json_t *written; /* owned; for backup_copy_note */
+    bool is_of_dropped; /* the moment may be of an earlier database than the one that has the name */
 };
 
 /* Make the source, which is the database of this name at that moment, the content of the database

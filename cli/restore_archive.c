@@ -314,6 +314,7 @@ static void built(void *data, size_t i, int rc, const char *why)
     } else if (run->to->dir == NULL) {
         exit_code = restore_to_file(run->to, l->db, d);
     } else if (!restore_is_there(run->to, l->db, &head, d)) {
+        run->to->is_of_dropped = label_is_dropped(&l->inv.label);
         exit_code = restore_to_cluster(run, l->db, d);
     }
     if (exit_code != CLI_OK) {
@@ -345,6 +346,9 @@ static int restore_lines(struct run *run)
     archive_run_jobs(r, &(struct archive_jobs){"restore", run->n_items, run, build, built, bytes_of});
     free(run->items);
     n_restored = json_array_size(run->to->results);
+    if (n_restored > 0 && run->to->dir != NULL && !run->to->args->json) {
+        say(stdout, "A database that was new to this cluster has mode 600; chmod 660 opens it to the group.\n");
+    }
     if (run->is_all && (!knows_all(run) || run->n_failed > 0 || n_restored == 0)) {
         complain("%zu %s restored, and %zu failed%s%s", n_restored,
                  n_restored == 1 ? "database was" : "databases were", run->n_failed,

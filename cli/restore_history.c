@@ -7,6 +7,7 @@
  *   - its node has caught up: one that is cut off would take its last state for the present one
  *   - it is a moment at all (backup_copy.h), and has that moment's checksum */
 #include <errno.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -318,6 +319,18 @@ static int open_moment(struct search *s, struct source *source)
     return asked == FLO_IO || asked == FLO_TIMEOUT ? CLI_UNREACHABLE : CLI_REFUSED;
 }
 
+/* A txid means the database that has the name now. If it is the same moment, the node has its file already. */
+static bool is_of_present_database(const struct search *s)
+{
+    char exact[DB_EXACT_MAX + 1], txid[24];
+    struct moment_file again;
+
+    snprintf(txid, sizeof txid, "%" PRIu64, s->file.moment.position.txid);
+    return strcmp(txid, s->to->args->at) == 0 ||
+           (moment_ask(s->to->dir, db_exact(s->name, exact), txid, NULL, NULL, &again) == FLO_OK &&
+            position_equal(again.moment.position, s->file.moment.position));
+}
+
 int restore_from_history(struct restore_to *to)
 {
     struct search s = {.to = to};
@@ -329,6 +342,7 @@ int restore_from_history(struct restore_to *to)
     }
     rc = open_moment(&s, &source);
     if (rc == CLI_OK) {
+        to->is_of_dropped = !is_of_present_database(&s);
         rc = restore_moment(to, s.name, &source, &s.file.moment);
     }
     source_close(&source);

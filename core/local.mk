@@ -34,6 +34,7 @@ core_sources = \
     core/plain_text.c core/plain_text.h \
     core/position.c core/position.h core/position_avx2.c core/position_impl.h \
     core/permit.c core/permit.h \
+    core/perms.c core/perms.h \
     core/posfile.c core/posfile.h \
     core/process_state.c core/process_state.h \
     core/program.c core/program.h \

@@ -37,6 +37,7 @@
 #define FILE_SUM_AT 352
 #define FILE_SEQUENCE_AT 360
 #define TERM_AT 368
+#define PERMS_AT 384
 #define GROWTH 65536 /* bytes of hashes that are allocated at a time, but for the first */
 #define SEED 1
 #define SUMS_MAX 5 /* of all hashes, a millisecond apart, while a commit is changing them */
@@ -683,6 +684,11 @@ void posfile_check_file_sum(const struct posfile *p)
     if (!is_valid) {
         posfile_set_file_sum(p, 0);
     }
+}
+
+struct pos_perms *posfile_perms(const struct posfile *p)
+{
+    return (void *)(p->head + PERMS_AT);
 }
 
 uint64_t posfile_relabelled(const struct posfile *p)

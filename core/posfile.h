@@ -61,6 +61,8 @@
  *   term:   0   u64 term        at 368: of that CREATE. Older releases store none
  *           8   u64 check       XXH3-64 of the origin's created and identity, seeded with the term
  *
+ *   perms:  at 384, a struct pos_perms (daemon/db/db_perms.h); all 0: not noted
+ *
  * A slot is valid if and only if check is the XXH3-64 of the 64 bytes before
  * it, seeded with 1; likewise the head and the origin, of 24 bytes each, and the entry, of
  * 16. An all-zero slot is empty. The numbers are in the machine's byte order: the file never
@@ -92,6 +94,12 @@ struct pos_slot
     uint32_t zero;
     uint8_t salt[8];
     uint32_t frame_cksum[2];
+};
+
+struct pos_perms
+{
+    uint64_t inode;       /* of the database file */
+    uint64_t file, value; /* hashes: of its permissions, and of the cluster's for it; 0: not known */
 };
 
 /* Whose the files are: of which database of that name, and whether they were put
@@ -208,6 +216,8 @@ void posfile_set_stamp(const struct posfile *p, uint64_t stamp);
 uint64_t posfile_file_sum(const struct posfile *p);
 void posfile_set_file_sum(const struct posfile *p, uint64_t sum);
 void posfile_check_file_sum(const struct posfile *p);
+
+struct pos_perms *posfile_perms(const struct posfile *p); /* in the mapping */
 
 uint64_t posfile_relabelled(const struct posfile *p);
 void posfile_set_relabelled(const struct posfile *p, uint64_t time);

@@ -213,9 +213,12 @@ bool replica_was_misread(const struct replica *r);
  * replica_is_touched says; all pages are read then. */
 enum files_state replica_look_to_write(struct replica *r, bool is_touched);
 
-/* Owner: if somebody has changed the mode or the group of the database file, give them to the files
+/* Owner: if somebody has changed the permissions of the database file, give them to the files
  * beside it. False, once for each change: this process may not. */
 bool replica_follow_mode(struct replica *r);
+
+/* Owner: in the position file, to be read and written. */
+struct pos_perms *replica_perms_note(const struct replica *r);
 
 /* Would permissions keep this process from opening the files again? */
 bool replica_is_denied(const struct replica *r);

@@ -2,7 +2,7 @@
  * directory lets them in. See replica_impl.h.
  *
  * The database file decides. It is made with the right mode, whatever the umask says, and the
- * files beside it follow when somebody changes its mode or its group. */
+ * files beside it follow when somebody changes its permissions. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -23,27 +23,38 @@ static bool is_closed_on_purpose(const char *path, struct stat *st)
     return stat(path, st) == 0 && (st->st_mode & (S_IWGRP | S_IROTH)) == 0;
 }
 
-/* Without a descriptor, because closing one would drop the process's locks. A WAL that is left has the mode of
- * the file that was removed. */
+/* Without a descriptor, because closing one would drop the process's locks. */
+void replica_make_like(const char *path, struct perms like)
+{
+    if (mknod(path, S_IFREG | S_IRUSR | S_IWUSR, 0) == 0) {
+        like.of[0].bits |= MAY_USE;
+        (void)replica_xattr_set(path); /* or replica_claim() would give it the mode of a new one */
+        (void)perms_write(path, &like);
+    }
+}
+
+/* A WAL that is left has the permissions of the file that was removed. */
 void replica_make_file(const char *path)
 {
     char wal[PATH_BYTES + 8];
+    struct perms old;
     struct stat st;
-    mode_t mode;
 
     snprintf(wal, sizeof wal, "%s-wal", path);
-    mode = is_closed_on_purpose(wal, &st) ? (st.st_mode | S_IRWXU) & MODE : MODE;
-    if (mknod(path, S_IFREG | mode, 0) == 0) {
-        (void)chmod(path, mode);
+    if (perms_read(wal, &old, &st) && (st.st_mode & S_IROTH) == 0) {
+        replica_make_like(path, old);
+    } else if (mknod(path, S_IFREG | MODE, 0) == 0) {
+        (void)chmod(path, MODE);
     }
 }
 
 /* What the group may not read was closed on purpose, and stays so. */
 static void let_group_write(const char *path)
 {
+    struct perms p;
     struct stat st;
 
-    if (lstat(path, &st) == 0 && S_ISREG(st.st_mode) &&
+    if (perms_read(path, &p, &st) && p.n == PERMS_PLAIN && S_ISREG(st.st_mode) &&
         (st.st_mode & S_IRGRP) != 0 && (st.st_mode & 0777) != MODE) {
         (void)fchmodat(AT_FDCWD, path, MODE, AT_SYMLINK_NOFOLLOW);
     }
@@ -68,26 +79,17 @@ bool replica_spread_mode(struct replica_impl *im)
 {
     char path[PATH_BYTES + 8];
     struct stat st;
-    mode_t mode;
     bool all = true;
 
-    if (stat(im->path, &st) != 0) {
+    if (!perms_read(im->path, &im->perms, &st)) {
         return true;
     }
-    im->mode = st.st_mode & 0777;
-    im->group = st.st_gid;
-    mode = im->mode | S_IRUSR | S_IWUSR; /* the daemon must not lock itself out */
     for (int i = 1; i < REPLICA_FILES; i++) {
+        struct perms p = im->perms;
+
+        p.of[0].bits |= MAY_USE; /* the daemon must not lock itself out */
         replica_path(im, replica_suffixes[i], path);
-        if (lstat(path, &st) != 0 || !S_ISREG(st.st_mode)) {
-            continue;
-        }
-        if (st.st_gid != im->group && lchown(path, (uid_t)-1, im->group) != 0) {
-            all = false;
-        }
-        if ((st.st_mode & 0777) != mode && fchmodat(AT_FDCWD, path, mode, AT_SYMLINK_NOFOLLOW) != 0) {
-            all = false;
-        }
+        all &= perms_write(path, &p);
     }
     return all;
 }
@@ -95,13 +97,16 @@ bool replica_spread_mode(struct replica_impl *im)
 bool replica_follow_mode(struct replica *r)
 {
     struct replica_impl *im = r->impl;
+    struct perms p;
     struct stat st;
 
-    if (stat(im->path, &st) != 0 || (uint64_t)st.st_ino != im->inodes[0] ||
-        ((st.st_mode & 0777) == im->mode && st.st_gid == im->group)) {
-        return true;
-    }
-    return replica_spread_mode(im);
+    return !perms_read(im->path, &p, &st) || (uint64_t)st.st_ino != im->inodes[0] || perms_equal(&p, &im->perms) ||
+           replica_spread_mode(im);
+}
+
+struct pos_perms *replica_perms_note(const struct replica *r)
+{
+    return posfile_perms(&r->impl->pos);
 }
 
 /* path: the first such file. */

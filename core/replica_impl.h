@@ -40,6 +40,7 @@
 #include "core/clock.h"
 #include "core/fence.h"
 #include "core/write_throttle.h"
+#include "core/perms.h"
 #include "core/posfile.h"
 #include "core/replica.h"
 #include "core/tripwire.h"
@@ -116,8 +117,7 @@ struct replica_impl
     uint64_t inodes[REPLICA_FILES]; /* as opened; replica_own.c */
     bool condemns;                  /* replica_hash_all takes a page that differs for corrupt */
     bool caches_in_doubt;           /* connections may have read pages that were not ours */
-    mode_t mode;                    /* of the database file */
-    gid_t group;
+    struct perms perms;             /* of the database file */
 
     /* replica_touched.c: the database file as we have left it */
     uint64_t stamp;          /* 0: not known */
@@ -218,7 +218,10 @@ void replica_set_base(struct replica *r, uint64_t hash);
  * stored, as that names the file's times. */
 void replica_claim(const struct replica_impl *im);
 
-/* Note the mode and the group of the database file, and give them to the files beside it. False:
+/* Make an empty database file with these permissions, unless there is one. */
+void replica_make_like(const char *path, struct perms like);
+
+/* Note the permissions of the database file, and give them to the files beside it. False:
  * this process may not. */
 bool replica_spread_mode(struct replica_impl *im);
 

@@ -226,6 +226,7 @@ int replica_remake(struct replica *r, uint32_t page_size)
     r->foreign = false;
     if (!is_ours || truncate_alone(r) != FLO_OK) {
         rc = unlink_all(r);
+        replica_make_like(r->impl->path, r->impl->perms);
     }
     if (rc == FLO_OK) {
         posfile_set_misread(&r->impl->pos, 0); /* nobody has the new files open */

@@ -502,6 +502,9 @@ static int open_files(struct replica *r, uint64_t deadline_ms, bool is_wal_suspe
         rc = eaccess(r->impl->path, W_OK) != 0 && errno == EACCES ? FLO_IO : open_pristine(r);
     }
     if (rc == FLO_OK) {
+        if (!r->impl->pos.same_boot) {
+            replica_perms_note(r)->value = 0; /* the disk may have the note, but not the chmod */
+        }
         posfile_set_boot(&r->impl->pos);
         replica_note_files(r);
         replica_compare_schema(r);

@@ -24,7 +24,6 @@
 #include <unistd.h>
 
 #include "core/db_place.h"
-#include "core/dirfile.h"
 #include "core/error.h"
 #include "core/fileio.h"
 #include "core/replica_xattr.h"
@@ -176,6 +175,7 @@ int replica_write_position(struct replica *r)
     if (rc == FLO_OK) {
         s.sequence = 1;
         posfile_store(&pos, 0, &s);
+        *posfile_perms(&pos) = *replica_perms_note(r);
         posfile_close(&pos);
     }
     return rc;
@@ -208,6 +208,7 @@ static int open_again(struct replica *r)
 int replica_restore(struct replica *r, char kept[], size_t n)
 {
     char path[PATH_BYTES + 8], dir[PATH_BYTES];
+    struct perms perms = r->impl->perms;
     bool ends_index = r->impl->db != NULL && !wal_lives_on(r->impl);
     int fd, rc;
 
@@ -228,8 +229,7 @@ int replica_restore(struct replica *r, char kept[], size_t n)
     if (fd < 0) {
         return write_error(r, errno);
     }
-    /* The mode must not open it to another group than the one that it was meant for. */
-    (void)fchmod(fd, r->impl->mode & (dirfile_give_group(fd, r->impl->group) ? 0777 : 0707));
+    (void)perms_write(path, &perms);
     (void)replica_xattr_set(path); /* or replica_claim() would give it the mode of a new one */
     rc = r->state == REPLICA_GOOD ? write_pages(r, fd) : FLO_OK;
     if (rc == FLO_OK) {

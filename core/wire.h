@@ -206,6 +206,11 @@ struct wire_blob
  * FLO_CORRUPT: no node has an intact copy. Any other answer: it cannot be checked. */
 #define WIRE_VERB_CHECK "check"
 
+/* Before a restore or a rename: the database in arg is to allow no more than another. The verb goes on with one of
+ * these letters and that one's name. FLO_OK: it will. FLO_NOTFOUND: the other has the default. FLO_BUSY: ask again. */
+#define WIRE_VERB_LIKE "like "
+enum { WIRE_LIKE_PRESENT = 'n', WIRE_LIKE_DROPPED = 'd', WIRE_LIKE_ARCHIVED = 'a' };
+
 /* Of a reader that has found a corrupt page: check it, and repair it if it is. arg: its number, a space,
  * and the database. FLO_BUSY: ask again. */
 #define WIRE_VERB_PAGE "page"

@@ -16,6 +16,7 @@
 #include "daemon/base/node.h"
 #include "daemon/config/config.h"
 #include "daemon/db/db.h"
+#include "daemon/db/db_perms.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/history/history.h"
 #include "daemon/leader/leader.h"
@@ -83,6 +84,7 @@ static struct db *apply_record(struct node *n, const void *bytes, size_t len,
         case RECORD_DROP:
             if (row != NULL) {
                 catalog_cast_shadow(n->catalog, row->name);
+                db_perms_dropped(n, row->name, this_index(n));
                 db_drop_row(n, row);
             }
             break;

@@ -15,6 +15,7 @@
 #include "daemon/base/settings.h"
 #include "daemon/db/tree.h"
 #include "daemon/survivor.h"
+#include "trust/guest_keys.h"
 
 static int complete_databases(const char *dir)
 {
@@ -33,12 +34,13 @@ static int complete_databases(const char *dir)
 }
 
 /* The last connection to close moves the WAL into the file. If another is open, the WAL stays, and is valid. */
-static void fold_wal(const char *path)
+static void fold_wal(const char *path, int keeps_files)
 {
     sqlite3 *db = NULL;
 
     if (sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, NULL) != SQLITE_OK ||
-        sqlite3_exec(db, "PRAGMA schema_version", NULL, NULL, NULL) != SQLITE_OK) {
+        sqlite3_file_control(db, "main", SQLITE_FCNTL_PERSIST_WAL, &keeps_files) != SQLITE_OK ||
+        sqlite3_exec(db, "PRAGMA journal_size_limit = 0; PRAGMA schema_version", NULL, NULL, NULL) != SQLITE_OK) {
         settings_fail("warning: %s: %s", path, sqlite3_errmsg(db));
     }
     sqlite3_close(db);
@@ -57,16 +59,36 @@ static bool open_folder(char *path)
            ((folder.st_mode & (S_IXGRP | S_IWGRP)) != S_IXGRP || chmod(path, (folder.st_mode & 07777) | S_IWGRP) == 0);
 }
 
+/* Whoever may write a folder can delete a database in it; or, even under the sticky bit, put a journal beside it
+ * that replaces its pages. So while one is closed to the group, the folders stay closed, and the WALs in place. */
+static bool has_closed_database(const char *dir, const struct name_list *seen)
+{
+    size_t n_open = 0, n_closed = 0;
+
+    for (size_t i = 0; i < seen->n; i++) {
+        const struct sighting *s = seen->items[i];
+
+        if (s->kind == SEEN_NAME && s->bytes > 0) {
+            ++*(database_is_for_group(dir, s->name) ? &n_open : &n_closed);
+        }
+    }
+    if (n_open > 0 && n_closed > 0) {
+        settings_fail("warning: %s has restricted databases, so its group may not create files there, and can use the "
+                      "others only while their -wal and -shm files exist: move those to a folder that it may write", dir);
+    }
+    return n_closed > 0;
+}
+
 /* The position file goes last, because a repeated run finds unfinished databases by it. */
-static int release(const char *dir, const char *name)
+static int release(const char *dir, const char *name, bool stays_closed)
 {
     static const char *const suffixes[] = {DATABASE_KEY_SUFFIX, "-fence", "-pos"};
     char path[DB_PATH_BYTES];
 
     db_path(path, dir, name, "");
-    fold_wal(path);
+    fold_wal(path, stays_closed);
     replica_xattr_remove(path);
-    if (!open_folder(path)) {
+    if (!stays_closed && !open_folder(path)) {
         return settings_fail("%s: %s", path, strerror(errno));
     }
     for (size_t i = 0; i < sizeof suffixes / sizeof *suffixes; i++) {
@@ -82,6 +104,7 @@ int leave_data(const char *dir)
 {
     struct tree_look look = {.is_whole = true};
     struct tree tree;
+    bool stays_closed;
     int rc = home_record_read(dir) == HOME_LEFT ? 0 : complete_databases(dir);
 
     if (rc != 0) {
@@ -92,11 +115,12 @@ int leave_data(const char *dir)
     if (!look.is_whole) {
         rc = settings_fail("%s: its folders cannot be read: check the disk", dir);
     }
+    stays_closed = has_closed_database(dir, &look.seen);
     for (size_t i = 0; i < look.seen.n && rc == 0; i++) {
         const struct sighting *seen = look.seen.items[i];
 
         if (seen->kind == SEEN_NAME && db_has_position_file(dir, seen->name)) {
-            rc = release(dir, seen->name);
+            rc = release(dir, seen->name, stays_closed);
         }
     }
     name_list_free(&look.seen);

@@ -107,6 +107,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/members/proposal.c daemon/members/proposal.h \
     daemon/members/voters.c daemon/members/voters.h \
     daemon/db/db_new_file.c \
+    daemon/db/db_perms.c daemon/db/db_perms.h daemon/db/perms_text.c daemon/db/perms_text.h \
     daemon/db/local_scan.c daemon/db/local_scan.h \
     daemon/db/new_files.c daemon/db/new_files.h daemon/db/backup.c daemon/db/backup.h \
     daemon/db/catalog.c daemon/db/catalog.h daemon/db/catch_up.c daemon/db/catch_up.h \

@@ -127,10 +127,11 @@ static bool become_caller(void)
 static int remove_database(const char *path, bool leaves_empty_file)
 {
     struct place p;
+    struct perms perms;
     struct stat st;
     int rc;
 
-    if (stat(path, &st) != 0) {
+    if (!perms_read(path, &perms, &st)) {
         return FILE_OP_GO_ON;
     }
     place_init(&p, path);
@@ -142,7 +143,7 @@ static int remove_database(const char *path, bool leaves_empty_file)
         rc = place_drop(&p);
     }
     if (rc == 0 && leaves_empty_file) {
-        rc = place_make_file(&p, &st);
+        rc = place_make_file(&p, st.st_uid, perms);
     }
     place_close(&p);
     return rc;

@@ -23,6 +23,7 @@
 #include <sys/stat.h>
 
 #include "core/client.h"
+#include "core/perms.h"
 #include "runner/file_op.h"
 
 #define AGENT_LOCK_MS 5000     /* the wait for another writer; a drop waits as long */
@@ -76,8 +77,8 @@ void place_unlock(struct place *p);
 int place_keep(struct place *p);
 int place_drop(struct place *p);
 
-/* Make an empty file, as opening a database does, with the permissions of the replica `like`. */
-int place_make_file(struct place *p, const struct stat *like);
+/* Make an empty file, as opening a database does, with this owner and these permissions. */
+int place_make_file(struct place *p, uid_t owner, struct perms like);
 
 /* Wait a while for the node to adopt the file. */
 void place_await_adoption(struct place *p);

@@ -117,7 +117,7 @@ static int copy(sqlite3 *source, const char *path, bool is_new)
 }
 
 /* Syncs the copy, because the cluster drops the database next. source: NULL for an empty file. */
-static int copy_out(sqlite3 *source, const char *to, mode_t mode)
+static int copy_out(sqlite3 *source, const char *to, struct perms perms)
 {
     char *folder = directory_of(to), *part = format("%s/.flotilla-XXXXXX", folder);
     int fd = mkostemp(part, O_CLOEXEC), rc = fd >= 0 ? 0 : errno;
@@ -125,7 +125,8 @@ static int copy_out(sqlite3 *source, const char *to, mode_t mode)
     if (rc == 0 && source != NULL) {
         rc = copy(source, part, false);
     }
-    if (rc == 0 && (fchmod(fd, mode & ACCESSPERMS) != 0 || fsync(fd) != 0 || rename(part, to) != 0)) {
+    (void)perms_write(part, &perms); /* where it fails, fewer may use the file */
+    if (rc == 0 && (fsync(fd) != 0 || rename(part, to) != 0)) {
         rc = errno;
     }
     if (rc == 0) {
@@ -139,7 +140,14 @@ static int copy_out(sqlite3 *source, const char *to, mode_t mode)
     return rc;
 }
 
-static int copy_to_new_name(sqlite3 *source, struct place *to, const struct stat *like)
+/* On all nodes, before any content arrives. */
+static bool inherit(const struct place *from, const struct place *to)
+{
+    return from == NULL || !from->is_locked || strcmp(from->dir, to->dir) != 0 ||
+           import_inherit(to->dir, to->name, WIRE_LIKE_PRESENT, from->name, IMPORT_TIMEOUT_S);
+}
+
+static int copy_to_new_name(sqlite3 *source, const struct place *from, struct place *to, uid_t owner, struct perms like)
 {
     struct stat st;
     int rc;
@@ -152,7 +160,7 @@ static int copy_to_new_name(sqlite3 *source, struct place *to, const struct stat
             return errno;
         }
     }
-    rc = place_make_file(to, like);
+    rc = inherit(from, to) ? place_make_file(to, owner, like) : EIO;
     if (rc != 0 || source == NULL) {
         return rc;
     }
@@ -166,13 +174,14 @@ static int copy_to_new_name(sqlite3 *source, struct place *to, const struct stat
     return rc;
 }
 
-/* The database keeps its own mode, as it does on the other nodes. */
-static int copy_over(sqlite3 *source, uint32_t page_size, struct place *to)
+/* The database keeps its own permissions, as far as the other one's allow. */
+static int copy_over(sqlite3 *source, uint32_t page_size, const struct place *from, struct place *to)
 {
     uint32_t old_page_size = 0;
     sqlite3 *db = NULL;
+    struct perms perms;
     struct stat st;
-    int rc = stat(to->path, &st) == 0 ? open_database(to->path, &db, &old_page_size) : errno;
+    int rc = !inherit(from, to) ? EIO : perms_read(to->path, &perms, &st) ? open_database(to->path, &db, &old_page_size) : errno;
 
     sqlite3_close(db);
     if (rc == 0) {
@@ -187,32 +196,34 @@ static int copy_over(sqlite3 *source, uint32_t page_size, struct place *to)
     }
     rc = place_drop(to);
     to->txid = 0;
-    return rc == 0 ? copy_to_new_name(source, to, &st) : rc;
+    return rc == 0 ? copy_to_new_name(source, NULL, to, st.st_uid, perms) : rc;
 }
 
 /* ---- A file -------------------------------------------------------------------------------- */
 
-static int move_database(struct place *from, struct place *to, const struct stat *st)
+static int move_database(struct place *from, struct place *to)
 {
     sqlite3 *source = NULL;
     uint32_t page_size = 0;
-    int rc = 0;
+    struct perms perms;
+    struct stat st;
+    int rc = perms_read(from->path, &perms, &st) ? 0 : errno;
 
     if (to->obstacle != NULL) {
         return agent_refuse(EPERM, to->path, to->obstacle);
     }
-    if (!from->is_locked || from->txid > 0) {
+    if (rc == 0 && (!from->is_locked || from->txid > 0)) {
         rc = open_database(from->path, &source, &page_size);
     }
     if (rc == 0 && !from->is_locked && source_is_cut(source)) {
         rc = agent_refuse(EIO, from->path, SOURCE_CUT);
     }
     if (rc == 0 && to->is_locked) {
-        rc = copy_over(source, page_size, to);
+        rc = copy_over(source, page_size, from, to);
     } else if (rc == 0 && to->dir[0] != '\0') {
-        rc = copy_to_new_name(source, to, st);
+        rc = copy_to_new_name(source, from, to, st.st_uid, perms);
     } else if (rc == 0) {
-        rc = copy_out(source, to->path, st->st_mode);
+        rc = copy_out(source, to->path, perms);
     }
     sqlite3_close(source);
     if (rc != 0) {
@@ -314,7 +325,7 @@ static int move_file(const char *from_path, const char *to_path, const struct st
         rc = EEXIST;
     }
     if (rc == 0) {
-        rc = from.is_locked || (to.is_locked && is_database) ? move_database(&from, &to, st)
+        rc = from.is_locked || (to.is_locked && is_database) ? move_database(&from, &to)
                                                              : move_other_file(&from, &to, flags);
     }
     place_close(&to);

@@ -376,21 +376,18 @@ int place_drop(struct place *p)
 
 /* The daemon makes it where this user may not, and as the directory's owner; then only root and that
  * owner can change it. Without the mark, the daemon would make it writable for the group. */
-int place_make_file(struct place *p, const struct stat *like)
+int place_make_file(struct place *p, uid_t owner, struct perms like)
 {
-    mode_t mode = (like->st_mode & ACCESSPERMS) | S_IRUSR | S_IWUSR;
-    struct stat st;
-
     (void)ask_open(p);
-    if (access(p->path, F_OK) != 0 && mknod(p->path, S_IFREG | mode, 0) != 0) {
+    if (access(p->path, F_OK) != 0 && mknod(p->path, S_IFREG | S_IRUSR | S_IWUSR, 0) != 0) {
         return agent_refuse(errno, p->path, "cannot create an empty file there");
     }
     (void)replica_xattr_set(p->path);
-    (void)lchown(p->path, geteuid() == 0 ? like->st_uid : (uid_t)-1, like->st_gid);
-    (void)fchmodat(AT_FDCWD, p->path, mode, AT_SYMLINK_NOFOLLOW);
-    if (lstat(p->path, &st) == 0 && ((st.st_mode & ACCESSPERMS) != mode || st.st_gid != like->st_gid)) {
-        complain("%s is a new file, and this user cannot give it the old one's mode %o and group %u: "
-                 "have its owner run chmod and chgrp", p->path, (unsigned)mode, (unsigned)like->st_gid);
+    (void)lchown(p->path, geteuid() == 0 ? owner : (uid_t)-1, (gid_t)-1);
+    like.of[0].bits |= MAY_USE;
+    if (!perms_write(p->path, &like)) {
+        complain("%s is a new file, and this user cannot give it the old one's mode and group: "
+                 "have its owner run chmod and chgrp", p->path);
     }
     return 0;
 }

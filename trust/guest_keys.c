@@ -18,50 +18,65 @@
 #include "core/error.h"
 #include "core/fileio.h"
 #include "core/nodefile.h"
+#include "core/perms.h"
 #include "core/posfile.h"
 #include "core/secure.h"
 #include "core/wire.h"
 
 #define TEXT_BYTES (2 * SECRET_BYTES + 1)
-#define GROUP_WRITES (S_IRGRP | S_IWGRP)
 #define ANY_GROUP ((gid_t)-1)
 
 static_assert(TEXT_BYTES == DB_KEY_BYTES, "a key is told from users' files by its size");
 
 /* ---- Databases ------------------------------------------------------------------------------- */
 
-/* While a lost database is being written anew, its position file still has its mode. */
-static bool group_writes(const char *dir, const char *database, gid_t *group)
+/* False if a folder keeps the file's group out. While a lost database is being written anew, its position file still
+ * has its permissions. */
+static bool find_perms(const char *dir, const char *database, struct perms *p)
 {
     char path[DB_PATH_BYTES];
-    struct stat st, folder;
+    struct perms folder;
+    struct stat st;
 
     db_path(path, dir, database, "");
-    if (stat(path, &st) != 0) {
+    if (!perms_read(path, p, &st)) {
         db_path(path, dir, database, "-pos");
-        if (stat(path, &st) != 0) {
+        if (!perms_read(path, p, &st)) {
             return false;
         }
     }
-    *group = st.st_gid;
     for (char *end; (end = strrchr(path + strlen(dir) + 1, '/')) != NULL;) {
         *end = '\0';
-        if (stat(path, &folder) != 0 ||
-            (folder.st_mode & (folder.st_gid == *group ? S_IXGRP : S_IXOTH)) == 0) {
+        if (!perms_read(path, &folder, &st) ||
+            ((st.st_gid == p->group ? perms_of_whole_group(&folder) : st.st_mode) & MAY_ENTER) == 0) {
             return false;
         }
     }
-    return (st.st_mode & GROUP_WRITES) == GROUP_WRITES;
+    return true;
 }
 
+/* With an access control list, its writers need a key of its own: they may be others than the group. */
 bool database_is_for_group(const char *dir, const char *database)
 {
     char path[DIRFILE_PATH_BYTES];
+    struct perms p;
     struct stat st;
-    gid_t group;
 
     dirfile_path(dir, IDENTITY_FILE, path);
-    return group_writes(dir, database, &group) && stat(path, &st) == 0 && st.st_gid == group;
+    return find_perms(dir, database, &p) && p.n == PERMS_PLAIN && (perms_of_whole_group(&p) & MAY_USE) == MAY_USE &&
+           stat(path, &st) == 0 && st.st_gid == p.group;
+}
+
+/* For the database's writers. False: only its owner is one. */
+static bool find_key_perms(const char *dir, const char *database, struct perms *p)
+{
+    if (!find_perms(dir, database, p)) {
+        return false;
+    }
+    perms_to_readers(p, MAY_USE);
+    p->of[0].bits = MAY_USE;
+    p->of[p->n - 1].bits = 0;
+    return p->of[p->n - 2].bits != 0; /* the mask, or else the group */
 }
 
 /* Users may have files that end in -pos or -key, too. */
@@ -112,20 +127,21 @@ static FTS *open_tree(const char *dir)
 
 /* ---- One key --------------------------------------------------------------------------------- */
 
-static bool is_there(const char *path, const char *text, mode_t mode, gid_t group)
+static bool is_there(const char *path, const char *text, struct perms wanted)
 {
     char found[TEXT_BYTES + 1];
+    struct perms p = {};
     struct stat st;
     int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    bool same = fd >= 0 && fstat(fd, &st) == 0 && (st.st_mode & 0777) == mode &&
-                (group == ANY_GROUP || st.st_gid == group) &&
-                read(fd, found, sizeof found) == TEXT_BYTES && memcmp(found, text, TEXT_BYTES) == 0;
+    bool same = fd >= 0 && perms_read(path, &p, &st) && read(fd, found, sizeof found) == TEXT_BYTES &&
+                memcmp(found, text, TEXT_BYTES) == 0;
 
     if (fd >= 0) {
         close(fd);
     }
     sodium_memzero(found, sizeof found);
-    return same;
+    p.group = wanted.group == ANY_GROUP ? ANY_GROUP : p.group;
+    return same && perms_equal(&p, &wanted);
 }
 
 static bool set_owner(int fd, const char *dir, gid_t group)
@@ -164,9 +180,10 @@ static bool move_in(const char *from, const char *path)
     return true;
 }
 
-static int replace(const char *dir, const char *path, const char *text, mode_t mode, gid_t group)
+static int replace(const char *dir, const char *path, const char *text, struct perms p)
 {
     char beside[DIRFILE_PATH_BYTES];
+    struct stat st = {};
     int fd, saved;
     bool ok;
 
@@ -175,7 +192,9 @@ static int replace(const char *dir, const char *path, const char *text, mode_t m
     if (fd < 0) {
         return FLO_IO;
     }
-    ok = set_owner(fd, dir, group) && fchmod(fd, mode) == 0 &&
+    ok = set_owner(fd, dir, p.group) && fstat(fd, &st) == 0;
+    p.group = st.st_gid;
+    ok = ok && perms_write(beside, &p) &&
          write_all(fd, text, TEXT_BYTES) == FLO_OK && fsync(fd) == 0 && move_in(beside, path);
     saved = errno;
     close(fd);
@@ -192,15 +211,14 @@ static void to_text(const uint8_t key[SECRET_BYTES], char text[TEXT_BYTES])
     text[TEXT_BYTES - 1] = '\n';
 }
 
-static int put(const char *dir, const char *file, const uint8_t key[SECRET_BYTES], mode_t mode,
-               gid_t group)
+static int put(const char *dir, const char *file, const uint8_t key[SECRET_BYTES], struct perms p)
 {
     char path[DIRFILE_PATH_BYTES], text[TEXT_BYTES];
     int rc;
 
     dirfile_path(dir, file, path);
     to_text(key, text);
-    rc = is_there(path, text, mode, group) ? FLO_OK : replace(dir, path, text, mode, group);
+    rc = is_there(path, text, p) ? FLO_OK : replace(dir, path, text, p);
     sodium_memzero(text, sizeof text);
     return rc;
 }
@@ -216,11 +234,11 @@ static int update_for_databases(const char *dir, const uint8_t all[SECRET_BYTES]
     FTS *tree = open_tree(dir);
     int error = tree == NULL ? errno : 0;
     bool needs_key;
-    gid_t group;
+    struct perms p;
 
     while (next_name(tree, dir, for_group ? DATABASE_KEY_SUFFIX : "-pos", stopping, name)) {
         db_path(path, dir, name, DATABASE_KEY_SUFFIX);
-        needs_key = !for_group && group_writes(dir, name, &group);
+        needs_key = !for_group && find_key_perms(dir, name, &p);
         if (db_key_is_foreign(path)) {
             error = needs_key ? EEXIST : error;
             continue;
@@ -231,7 +249,7 @@ static int update_for_databases(const char *dir, const uint8_t all[SECRET_BYTES]
         }
         secure_database_tag(name, tag);
         secret_for_database(all, tag, key);
-        error = put(dir, path + strlen(dir) + 1, key, 0640, group) != FLO_OK ? errno : error;
+        error = put(dir, path + strlen(dir) + 1, key, p) != FLO_OK ? errno : error;
     }
     if (tree != NULL) {
         fts_close(tree);
@@ -272,7 +290,7 @@ bool guest_keys_have_secret(const char *dir, const uint8_t secret[SECRET_BYTES],
     dirfile_path(dir, GUEST_KEY_FILE, path);
     secret_for_guests(secret, node, identity, all);
     to_text(all, text);
-    same = is_there(path, text, 0640, ANY_GROUP) || is_there(path, text, 0600, ANY_GROUP);
+    same = is_there(path, text, perms_of_mode(0640, ANY_GROUP)) || is_there(path, text, perms_of_mode(0600, ANY_GROUP));
     sodium_memzero(all, sizeof all);
     sodium_memzero(text, sizeof text);
     return same;
@@ -298,7 +316,7 @@ int guest_keys_update(const char *given, const uint8_t secret[SECRET_BYTES], uin
         return FLO_OK; /* for_group is not known */
     }
     secret_for_guests(secret, node, identity, all);
-    rc = put(dir, GUEST_KEY_FILE, all, for_group ? 0640 : 0600, ANY_GROUP);
+    rc = put(dir, GUEST_KEY_FILE, all, perms_of_mode(for_group ? 0640 : 0600, ANY_GROUP));
     rc = rc == FLO_OK ? update_for_databases(dir, all, for_group, stopping) : rc;
     saved = errno;
     sodium_memzero(all, sizeof all);

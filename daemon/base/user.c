@@ -4,25 +4,20 @@
  * file is opened: closing a database would drop this process's locks. */
 #include "daemon/base/user.h"
 
-#include <endian.h>
 #include <errno.h>
 #include <grp.h>
-#include <linux/posix_acl.h>
-#include <linux/posix_acl_xattr.h>
 #include <pwd.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "core/db_name.h"
 #include "core/dirfile.h"
 #include "core/nodefile.h"
+#include "core/perms.h"
 #include "daemon/base/owner.h"
-
-#define ACL_ENTRIES_MAX 128 /* a longer list lets only the file's owner in */
 
 /* ---- Who it is ------------------------------------------------------------------------------- */
 
@@ -48,6 +43,7 @@ bool user_of_socket(struct user *u, int fd, const char *dir)
 {
     char path[DIRFILE_PATH_BYTES];
     struct ucred peer;
+    struct perms p;
     struct stat st;
     socklen_t n = sizeof peer;
 
@@ -68,7 +64,7 @@ bool user_of_socket(struct user *u, int fd, const char *dir)
     /* The kernel has let this user connect. That proves the socket's group even where it cannot
      * be seen from here, as from another user namespace. */
     dirfile_path(dir, "flotilla.sock", path);
-    if (stat(path, &st) == 0 && (st.st_mode & S_IWOTH) == 0) {
+    if (perms_read(path, &p, &st) && p.n == PERMS_PLAIN && (st.st_mode & S_IWOTH) == 0) {
         u->groups[u->n_groups++] = st.st_gid;
     }
     return true;
@@ -86,40 +82,41 @@ static bool in_group(const struct user *u, gid_t group)
     return false;
 }
 
-/* wanted: of ACL_READ, ACL_WRITE and ACL_EXECUTE. */
+/* wanted: of MAY_READ, MAY_WRITE and MAY_ENTER. */
 static bool allows(const struct user *u, const char *path, const struct stat *st, unsigned wanted)
 {
-    struct
-    {
-        struct posix_acl_xattr_header head;
-        struct posix_acl_xattr_entry entries[ACL_ENTRIES_MAX];
-    } acl;
     unsigned mask = (st->st_mode & S_IRWXG) >> 3;
     bool is_other = true;
-    ssize_t n;
+    struct perms p;
 
     if (u->id == st->st_uid) {
         return (st->st_mode >> 6 & wanted) == wanted;
     }
-    n = mask != 0 ? getxattr(path, "system.posix_acl_access", &acl, sizeof acl) : 0;
-    if (n < 0 && errno == ERANGE) {
+    if (!perms_read(path, &p, &(struct stat){})) {
         return false;
     }
-    if (n < (ssize_t)sizeof acl.head) {
-        return ((in_group(u, st->st_gid) ? mask : st->st_mode) & wanted) == wanted;
-    }
-    for (size_t i = 0; i < ((size_t)n - sizeof acl.head) / sizeof acl.entries[0]; i++) {
-        unsigned tag = le16toh(acl.entries[i].e_tag), id = le32toh(acl.entries[i].e_id);
-        bool enough = (le16toh(acl.entries[i].e_perm) & mask & wanted) == wanted;
-        bool by_group = (tag == ACL_GROUP_OBJ && in_group(u, st->st_gid)) ||
-                        (tag == ACL_GROUP && in_group(u, id));
+    for (const struct perm *e = p.of; e < p.of + p.n; e++) { /* with an empty mask, the kernel ignores the names */
+        bool enough = (e->bits & mask & wanted) == wanted;
+        bool by_group = (e->tag == PERM_OWN_GROUP && in_group(u, st->st_gid)) ||
+                        (e->tag == PERM_GROUP && mask != 0 && in_group(u, e->id));
 
-        if ((tag == ACL_USER && id == u->id) || (by_group && enough)) {
+        if ((e->tag == PERM_USER && mask != 0 && e->id == u->id) || (by_group && enough)) {
             return enough;
         }
         is_other = is_other && !by_group;
     }
-    return is_other && (st->st_mode & wanted) == wanted;
+    return is_other && (st->st_mode & p.of[p.n - 1].bits & wanted) == wanted;
+}
+
+/* The node's group may, and whoever could make the file without the daemon. Being let in to read is not enough. */
+static bool may_create(const struct user *u, const char *dir)
+{
+    char path[DIRFILE_PATH_BYTES];
+    struct stat st;
+
+    dirfile_path(dir, IDENTITY_FILE, path);
+    return (stat(path, &st) == 0 && in_group(u, st.st_gid)) ||
+           (stat(dir, &st) == 0 && (in_group(u, st.st_gid) || allows(u, dir, &st, MAY_WRITE)));
 }
 
 static enum role role_for_database(const struct user *u, const char *dir, const char *database)
@@ -130,21 +127,21 @@ static enum role role_for_database(const struct user *u, const char *dir, const 
     db_path(path, dir, database, "");
     for (char *end = strchr(path + strlen(dir) + 1, '/'); end != NULL; end = strchr(end + 1, '/')) {
         *end = '\0';
-        if (stat(path, &st) == 0 && S_ISDIR(st.st_mode) && !allows(u, path, &st, ACL_EXECUTE)) {
+        if (stat(path, &st) == 0 && S_ISDIR(st.st_mode) && !allows(u, path, &st, MAY_ENTER)) {
             return ROLE_MONITOR;
         }
         *end = '/';
     }
     if (stat(path, &st) != 0) {
-        /* The group may make databases. A lost file may have been closed, but -pos has its mode. */
+        /* A lost file may have been closed, but -pos has its mode. */
         db_path(path, dir, database, "-pos");
         if (stat(path, &st) != 0) {
-            return errno == ENOENT ? ROLE_WRITE : ROLE_MONITOR;
+            return errno == ENOENT && may_create(u, dir) ? ROLE_WRITE : ROLE_MONITOR;
         }
     }
-    return allows(u, path, &st, ACL_READ | ACL_WRITE) ? ROLE_WRITE
-           : allows(u, path, &st, ACL_READ)           ? ROLE_READ
-                                                      : ROLE_MONITOR;
+    return allows(u, path, &st, MAY_USE)    ? ROLE_WRITE
+           : allows(u, path, &st, MAY_READ) ? ROLE_READ
+                                            : ROLE_MONITOR;
 }
 
 /* The group is that of the directory, or of the files in it. What everybody may do gives nobody a
@@ -153,15 +150,34 @@ static bool is_of_group(const struct user *u, const char *dir, struct stat st)
 {
     char path[DIRFILE_PATH_BYTES];
 
-    if (!allows(u, dir, &st, ACL_EXECUTE)) {
+    if (!allows(u, dir, &st, MAY_ENTER)) {
         return false;
     }
     st.st_mode &= ~(mode_t)S_IRWXO;
-    if (allows(u, dir, &st, ACL_EXECUTE)) {
+    if (allows(u, dir, &st, MAY_ENTER)) {
         return true;
     }
     dirfile_path(dir, IDENTITY_FILE, path);
-    return stat(path, &st) == 0 && in_group(u, st.st_gid) && allows(u, path, &st, ACL_READ);
+    return stat(path, &st) == 0 && in_group(u, st.st_gid) && allows(u, path, &st, MAY_READ);
+}
+
+void user_show_node(const char *dir)
+{
+    static const char *const files[] = {IDENTITY_FILE, PEERS_FILE};
+    char path[DIRFILE_PATH_BYTES];
+    struct perms p;
+    struct stat st;
+
+    for (size_t i = 0; i < 2 && perms_read(dir, &p, &st) && p.n > PERMS_PLAIN; i++) {
+        perms_to_readers(&p, MAY_ENTER);
+        p.of[0].bits = MAY_USE;
+        p.of[p.n - 1].bits = 0;
+        dirfile_path(dir, files[i], path);
+        if (stat(path, &st) == 0) {
+            p.group = st.st_gid;
+            (void)perms_write(path, &p); /* else their commands do not find the node */
+        }
+    }
 }
 
 enum role user_role(const struct user *u, const char *dir, const char *database)

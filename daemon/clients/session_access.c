@@ -2,7 +2,7 @@
  * (daemon/base/user.h).
  *
  *   take a database's write lock, write its first page, drop it   whoever may write its file
- *   have its pages checked                                        the same
+ *   have its pages checked, give it another's permissions         the same
  *   have the other nodes remove an empty folder                   whoever may write in it
  *   read its past (session_moment.c)                              whoever may read its file
  *   any other order                                               root and the directory's owner
@@ -78,7 +78,7 @@ static bool may_order(struct session *s, const struct wire_msg *m)
         folder_name_inside(m->admin.arg, inside)) {
         return may_write(s, m, inside);
     }
-    if (strcmp(m->admin.verb, WIRE_VERB_CHECK) == 0) {
+    if (strcmp(m->admin.verb, WIRE_VERB_CHECK) == 0 || strncmp(m->admin.verb, WIRE_VERB_LIKE, strlen(WIRE_VERB_LIKE)) == 0) {
         return may_write(s, m, m->admin.arg);
     }
     if (strcmp(m->admin.verb, "drop") == 0) {
@@ -105,9 +105,9 @@ bool session_permits(struct session *s, const struct wire_msg *m)
             return may_go_on_writing(s, m, m->refused.db);
         case MSG_PENDING:
             return may_go_on_writing(s, m, m->pending.db);
-        case MSG_OPEN: /* it may make a file, in a folder that is closed to this user */
-            return strchr(m->open.db, '/') == NULL || !db_name_valid(m->open.db) ||
-                   session_role(s, m->open.db) >= ROLE_READ || may_write(s, m, m->open.db);
+        case MSG_OPEN: /* it may make a file or a database, also in a folder that is closed to this user */
+            return (strchr(m->open.db, '/') == NULL && catalog_find(s->owner->node->catalog, m->open.db) != NULL) ||
+                   !db_name_valid(m->open.db) || session_role(s, m->open.db) >= ROLE_READ || may_write(s, m, m->open.db);
         case MSG_INIT:
             return may_write(s, m, m->init.db);
         case MSG_ADMIN:

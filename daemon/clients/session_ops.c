@@ -17,6 +17,7 @@
 #include "daemon/db/db_lack.h"
 #include "daemon/db/new_files.h"
 #include "daemon/db/db.h"
+#include "daemon/db/db_perms.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/proposal.h"
 #include "daemon/programs/programs.h"
@@ -104,7 +105,7 @@ static void check_open(struct session *s, struct db *db)
         op_end(s, FLO_INVALID, 0, "the file cannot be adopted, and is being set aside");
     } else if (db_loss(db) == DB_LOST) {
         op_end(s, FLO_DESYNCED, WIRE_ALL_LOST, judge_replica(db_facts(db)).remedy);
-    } else if (db->state != DB_IS_OPENING && !db_awaits_files(db)) {
+    } else if (db->state != DB_IS_OPENING && !db_awaits_files(db) && (db->fsm.txid > 0 || !db_perms_are_pending(db))) {
         op_end(s, FLO_OK, db->fsm.txid, "");
     }
 }

@@ -10,6 +10,7 @@
 #include "daemon/clients/db_status.h"
 #include "daemon/clients/node_status.h"
 #include "daemon/clients/session_impl.h"
+#include "daemon/db/db_perms.h"
 #include "daemon/db/folders.h"
 #include "daemon/members/proposal.h"
 
@@ -171,6 +172,12 @@ void session_admin(struct session *s, const struct wire_msg *m)
 
         snprintf(text, sizeof text, "%s", name != NULL ? name : "");
         rc = FLO_OK;
+    } else if (strncmp(m->admin.verb, WIRE_VERB_LIKE, strlen(WIRE_VERB_LIKE)) == 0) {
+        const char *kind = m->admin.verb + strlen(WIRE_VERB_LIKE);
+
+        if (kind[0] != '\0' && db_name_valid(kind + 1) && db_name_valid(m->admin.arg)) {
+            rc = db_perms_inherit(s->owner->node, m->admin.arg, kind[0], kind + 1, session_role(s, "") == ROLE_ADMIN);
+        }
     } else if (strcmp(m->admin.verb, "resync") == 0) {
         rc = node_force_resync(s->owner->node, m->admin.arg, text, sizeof text);
     } else {

@@ -72,6 +72,7 @@ struct db_row
 
     struct schema_state schema;
     uint64_t shadows; /* see catalog_cast_shadow */
+    uint64_t perms_file, perms_value; /* db_perms.c: hashes, as of the last comparison */
     enum row_files files;
     enum row_pages pages;
     uint64_t needs_txid; /* the replica must be synced this far; 0: no sync is needed */
@@ -86,6 +87,7 @@ struct catalog
     size_t n_files[ROW_FILES], n_pages[ROW_PAGES];
     unsigned n_syncing; /* db_lack.c's */
     size_t n_unreadable;
+    uint64_t perms_version; /* db_perms.c's */
     uint8_t dropped_origins[COMMIT_ID_ORIGINS / 8]; /* a bit for each; db_outcome.c's */
 
     /* Of those that are asleep. */

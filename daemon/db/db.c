@@ -20,6 +20,7 @@
 #include "daemon/db/db_damage.h"
 #include "daemon/db/db_impl.h"
 #include "daemon/db/db_lack.h"
+#include "daemon/db/db_perms.h"
 #include "daemon/db/log_tail.h"
 #include "daemon/db/parcels.h"
 #include "daemon/db/parcel_replicate.h"
@@ -213,6 +214,7 @@ static void open_run(struct job *job)
     } else {
         j->rc = db_open_finished(j->db, j);
     }
+    perms_step_run(j->perms);
     if (j->rc == FLO_BUSY && j->unfinished == NULL && j->awaits_sync &&
         life_matches(replica_life(n->settings.dir, j->db->name, n->identity), db_life(j->db))) {
         j->identity = replica_sync_held(n->settings.dir, j->db->name);
@@ -292,6 +294,7 @@ static void open_done(struct job *job)
     struct db *db = j->db;
     int rc = j->rc;
 
+    perms_step_end(j->perms);
     db->unfinished = j->unfinished;
     db->was_removed |= j->is_gone;
     db->has_later_files = rc == FLO_EXISTS && !j->repeats;
@@ -327,16 +330,23 @@ static void open_done(struct job *job)
     db->retry_at = now(db) + (rc == FLO_BUSY ? 0 : RETRY_MS);
 }
 
-struct db_job *db_job_new(struct db *db, void (*run)(struct job *),
-                              void (*done)(struct job *))
+void *db_allocate(const struct db *db, size_t bytes)
 {
-    struct db_job *j = calloc(1, sizeof *j);
+    void *p = calloc(1, bytes);
 
-    if (j == NULL) {
+    if (p == NULL) {
         log_error("out_of_memory", "db=%s hint=%s", log_db(db->name),
                   log_quote("the node is stopping; give it more memory"));
         abort();
     }
+    return p;
+}
+
+struct db_job *db_job_new(struct db *db, void (*run)(struct job *),
+                              void (*done)(struct job *))
+{
+    struct db_job *j = db_allocate(db, sizeof *j);
+
     j->job.run = run;
     j->job.done = done;
     j->db = db;
@@ -355,6 +365,7 @@ static struct db_job *open_job(struct db *db, void (*run)(struct job *))
 {
     struct db_job *j = db_job_new(db, run, open_done);
 
+    j->perms = perms_step_new(db);
     j->replayed = db->node->replayed;
     j->repeats = db_repeats_log(db) && !is_needed_now(db);
     j->had_files = db_had_files(db);
@@ -655,6 +666,7 @@ static bool is_left_behind(const struct db *db)
 
 void db_replayed(struct db *db)
 {
+    db_follow_perms(db);
     if (db->state == DB_IS_OPENING && db->retry_at != 0) {
         db->retry_at = now(db);
     }

@@ -25,6 +25,7 @@
 #include <uv.h>
 
 #include "core/entry.h"
+#include "core/posfile.h"
 #include "core/replica.h"
 #include "daemon/base/holder.h"
 #include "daemon/base/node.h"
@@ -176,6 +177,12 @@ struct db
     bool overwritten; /* db_overwritten.c: OPENING, but the replica is still open */
     uint64_t writing, written_at; /* the same: replica_writing(), and uv_now() since when */
     bool copied; /* the same: what is in the files now is to be set aside */
+
+    /* db_perms.c */
+    uint64_t perms_version; /* the registry's, when it was last looked at */
+    struct pos_perms perms_asked;
+    unsigned n_perms_steps;
+    bool perms_are_proposed;
 
     /* db_lack.h */
     bool is_intact; /* it is resynced only by order, so it keeps what is pending */

@@ -20,6 +20,7 @@
 #include "daemon/base/node.h"
 #include "daemon/db/backup.h"
 #include "daemon/db/db_impl.h"
+#include "daemon/db/db_perms.h"
 #include "daemon/db/db_lack.h"
 #include "daemon/db/gate.h"
 #include "daemon/db/parcels.h"
@@ -508,6 +509,7 @@ static void pump_suspect(struct db *db)
 
 void db_pump(struct db *db)
 {
+    db_follow_perms(db);
     if (db->pending_head == NULL || now(db) < db->retry_at || !db_may_claim(db, DB_FOR_APPLY)) {
         return;
     }

@@ -12,6 +12,7 @@
  *   db_empty.c        transactions without a page
  *   seed.c            a replica whose content goes to the other nodes
  *   db_new_file.c     a file that somebody put in the place of an empty database
+ *   db_perms.c        who may use it, on all nodes
  *   db_remove.c       which database the files belong to, and how they are deleted
  *   db_restore.c      files that somebody else removed
  *   db_missing.c      the same while they were closed
@@ -43,6 +44,8 @@ struct db_job
     uint64_t writing; /* overwritten: replica_writing() */
     bool copied;      /* the same: replica_let_go() */
     bool is_denied;   /* look */
+    uint64_t perms_hash; /* look */
+    struct perms_step *perms; /* open, and db_perms.c; owned */
     enum files_state files; /* look, apply */
     int rc;
 };
@@ -53,7 +56,8 @@ bool db_repeats_log(const struct db *db);
 /* True if the files under this name are a replica, not a user's files or copy. Worker thread. */
 bool db_has_own_files(const struct db *db);
 
-/* A job, zeroed; out of memory stops the node. */
+/* Memory, or a job; zeroed. Out of memory stops the node. */
+void *db_allocate(const struct db *db, size_t bytes);
 struct db_job *db_job_new(struct db *db, void (*run)(struct job *),
                           void (*done)(struct job *));
 

@@ -29,6 +29,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
+#include "daemon/db/db_perms.h"
 #include "daemon/db/new_files.h"
 
 #define OPEN_WAIT_MS 500 /* for fence and WRITE lock; then again */
@@ -83,6 +84,7 @@ int db_open_files(struct db *db, const struct db_job *j)
     if (there.index > db->created && db->created != 0 && !j->replayed) {
         return FLO_EXISTS;
     }
+    perms_step_make_file(j->perms);
     rc = replica_open_guarded(&db->replica, dir, db->name, OPEN_WAIT_MS, &db->guard);
     if (rc == FLO_OK && there.index != 0 && (there.index < db->created || is_rival) && db->created_exact) {
         db->replica.has_lost_commits = strayed;
@@ -90,6 +92,7 @@ int db_open_files(struct db *db, const struct db_job *j)
         rc = replica_discard(&db->replica, kept, sizeof kept);
         log_kept(db, kept, db->replica.was_damaged, strayed);
         replica_close(&db->replica);
+        perms_step_make_file(j->perms);
         rc = rc != FLO_OK ? rc : replica_open(&db->replica, dir, db->name,
                                               OPEN_WAIT_MS);
     }

@@ -20,6 +20,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
+#include "daemon/db/db_perms.h"
 
 #define LOOK_MS 250 /* for each CATALOG_FEW that are open */
 #define RETRY_MS 1000
@@ -107,6 +108,7 @@ static void look_run(struct job *job)
                  "of the files beside the database: as root, make them match the database's\"",
                  log_db(j->db->name));
     }
+    j->perms_hash = db_perms_hash(j->db);
     j->files = r->impl != NULL ? replica_look(r) : FILES_OURS;
     j->is_denied = r->impl != NULL && replica_is_denied(r);
 }
@@ -117,6 +119,9 @@ static void look_done(struct job *job)
 
     j->db->looking = false;
     j->db->is_denied = j->is_denied;
+    if (j->files == FILES_OURS) {
+        db_perms_seen(j->db, j->perms_hash);
+    }
     db_files_found(j->db, j->files);
     free(j);
 }

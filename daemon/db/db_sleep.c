@@ -15,6 +15,7 @@
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
 #include "daemon/db/db_lack.h"
+#include "daemon/db/db_perms.h"
 #include "daemon/db/schema_check.h"
 
 #define OPEN_BYTES (256u << 10) /* of memory, for an open one that does little */
@@ -113,7 +114,8 @@ static void note_unguarded(struct node *n, bool has_tried)
 static bool is_wanted(const struct db *db, const struct sleep_job *j)
 {
     return db->used_at != j->used_at || db->is_awaited || db->pending_head != NULL ||
-           !position_equal(db->applied, db->fsm) || db->row->resync_ordered || db->row->pages != PAGES_HERE;
+           !position_equal(db->applied, db->fsm) || db->row->resync_ordered || db->row->pages != PAGES_HERE ||
+           db_perms_are_due(db->node, db->row);
 }
 
 static void sleep_done(struct job *job)
@@ -180,7 +182,7 @@ static bool is_current(const struct db *db)
 {
     return position_equal(db->applied, db->fsm) && db->pending_head == NULL && !db->fsm_open &&
            !db->applied_open && !db_is_coming(db) && !db->strayed && !db->scrub.unrepaired &&
-           !db->was_removed;
+           !db->was_removed && !db->perms_are_proposed;
 }
 
 /* Backups and resyncs that wait for something touch their database at each tick. */
@@ -339,6 +341,7 @@ void dbs_tick(struct node *n, unsigned clients)
     unsigned by_descriptors = descriptors_for_databases(clients);
 
     c->room = by_descriptors < c->open_max ? by_descriptors : c->open_max;
+    dbs_perms_tick(n);
     close_some(n, &k);
     sweep(n, &k);
     open_waiting(n, &k);

@@ -23,6 +23,7 @@
 #include "daemon/base/credentials.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
+#include "daemon/base/user.h"
 #include "daemon/db/db.h"
 #include "daemon/db/db_sleep.h"
 #include "daemon/db/upkeep.h"
@@ -213,6 +214,7 @@ static void scan_run(struct job *job)
     struct new_files_scan *s = (struct new_files_scan *)job;
 
     tree_look(&s->files->tree, &s->look);
+    user_show_node(s->files->tree.dir);
 }
 
 static void scan_done(struct job *job)

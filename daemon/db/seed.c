@@ -24,6 +24,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
+#include "daemon/db/db_perms.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/proposal.h"
@@ -190,7 +191,7 @@ static void go_on(struct db_seed *b)
         db_reopen(db); /* frees b */
         return;
     }
-    if (!may_make(b) || !db_claim(db, DB_FOR_SEED)) {
+    if (db_perms_are_pending(db) || !may_make(b) || !db_claim(db, DB_FOR_SEED)) {
         return; /* the next tick looks again */
     }
     if (b->at.txid < db->fsm.txid || b->at.txid == 0) {

@@ -12,6 +12,7 @@
 
 #include "core/clock.h"
 #include "core/error.h"
+#include "core/perms.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/catch_up.h"
@@ -82,15 +83,15 @@ static bool let_readers_in(const struct moment_request *r)
 {
     char path[DB_PATH_BYTES];
     struct stat st;
-    mode_t mode;
+    struct perms p = perms_of_mode(0, getegid());
 
     db_path(path, node_of(r->of)->settings.dir, r->db, "");
-    mode = stat(path, &st) == 0 ? st.st_mode & (S_IRGRP | S_IROTH) : 0;
+    (void)perms_read(path, &p, &st);
+    perms_to_readers(&p, MAY_READ);
+    p.of[0].bits = MAY_READ;
     path_of(r->of, r->file, path);
-    if (mode != 0 && lchown(path, (uid_t)-1, st.st_gid) != 0) {
-        mode &= ~(mode_t)S_IRGRP;
-    }
-    return fchmodat(AT_FDCWD, path, S_IRUSR | mode, AT_SYMLINK_NOFOLLOW) == 0;
+    (void)perms_write(path, &p); /* where it fails, fewer may read */
+    return access(path, R_OK) == 0;
 }
 
 static bool find_kept(struct moment_request *r)

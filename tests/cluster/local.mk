@@ -116,6 +116,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_changed_offline.py \
     tests/cluster/test_reserve.py \
     tests/cluster/test_users.py \
+    tests/cluster/test_modes.py \
     tests/cluster/test_moments.py \
     tests/cluster/test_run_others.py \
     tests/cluster/test_alerts.py \

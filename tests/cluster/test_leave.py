@@ -44,6 +44,19 @@ class TestLeave(JoinTest):
         self.assertIn("has left", daemon.stderr)
         self.assert_left(c, 7)
 
+    def test_the_group_cannot_replace_a_closed_database_and_still_writes_the_others(self):
+        a, = self.cluster(1)
+        a.cli("create", "closed")
+        a.cli("sql", "closed", "CREATE TABLE t(x)")
+        (a.dir / "closed.db").chmod(0o600)
+        a.cli("leave", "--yes")
+        self.base.chmod(0o755)
+        member = {"user": NOBODY, "group": a.dir.stat().st_gid, "capture_output": True}
+        for command in ("rm", "-f", a.dir / "closed.db"), ("touch", a.dir / "closed.db-journal"):
+            self.assertNotEqual(subprocess.run(command, **member).returncode, 0)
+        for _ in range(2):
+            subprocess.run(["sqlite3", a.dir / "app.db", "UPDATE t SET v = v + 1"], **member, check=True)
+
     def test_the_last_node_keeps_commits_that_only_its_log_has(self):
         a, = self.cluster(1)
         a.cli("cluster", "stop")

@@ -20,6 +20,7 @@ FUZZ_TARGETS = \
     tests/fuzz/fuzz_message \
     tests/fuzz/fuzz_parcel \
     tests/fuzz/fuzz_path \
+    tests/fuzz/fuzz_perms \
     tests/fuzz/fuzz_posfile \
     tests/fuzz/fuzz_programs \
     tests/fuzz/fuzz_script \
@@ -57,6 +58,7 @@ tests_fuzz_fuzz_manifest_SOURCES = tests/fuzz/fuzz_manifest.c $(REPLAY)
 tests_fuzz_fuzz_parcel_SOURCES = tests/fuzz/fuzz_parcel.c $(REPLAY) \
     $(FUZZ_FIXTURE)
 tests_fuzz_fuzz_path_SOURCES = tests/fuzz/fuzz_path.c $(REPLAY)
+tests_fuzz_fuzz_perms_SOURCES = tests/fuzz/fuzz_perms.c $(REPLAY)
 tests_fuzz_fuzz_posfile_SOURCES = tests/fuzz/fuzz_posfile.c $(REPLAY) \
     $(FUZZ_FIXTURE)
 tests_fuzz_fuzz_programs_SOURCES = tests/fuzz/fuzz_programs.c $(REPLAY)
