@@ -181,8 +181,12 @@ static int copy_over(sqlite3 *source, uint32_t page_size, const struct place *fr
     sqlite3 *db = NULL;
     struct perms perms;
     struct stat st;
-    int rc = !inherit(from, to) ? EIO : perms_read(to->path, &perms, &st) ? open_database(to->path, &db, &old_page_size) : errno;
+    int rc;
 
+    if (!inherit(from, to)) {
+        return EIO;
+    }
+    rc = perms_read(to->path, &perms, &st) ? open_database(to->path, &db, &old_page_size) : errno;
     sqlite3_close(db);
     if (rc == 0) {
         rc = place_keep(to);

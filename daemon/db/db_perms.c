@@ -338,7 +338,8 @@ static bool is_changing(struct db *db)
 int db_perms_inherit(struct node *n, const char *name, char kind, const char *source, bool is_admin)
 {
     struct db *from = db_find(n, source), *to = db_find(n, name);
-    const char *was = kind != WIRE_LIKE_PRESENT || from == nullptr || from == to ? find(n, KEY(DROPPED, source), nullptr) : nullptr;
+    bool is_other = from != nullptr && from != to;
+    const char *was = !is_other || kind != WIRE_LIKE_PRESENT ? find(n, KEY(DROPPED, source), nullptr) : nullptr;
     const char *live = find(n, KEY(LIVE, source), PERMS_DEFAULT);
     bool is_lost = is_admin && is_same(live, PERMS_DEFAULT) &&
                    (kind == WIRE_LIKE_ARCHIVED || (kind == WIRE_LIKE_DROPPED && find(n, FORGOTTEN, nullptr) != nullptr));
@@ -347,7 +348,7 @@ int db_perms_inherit(struct node *n, const char *name, char kind, const char *so
     if (!n->replayed || is_changing(from) || is_changing(to)) {
         return FLO_BUSY;
     }
-    if (from != nullptr && from != to) {
+    if (is_other) {
         perms_meet(live, was != nullptr && is_admin ? was : live, inherited);
     } else {
         snprintf(inherited, sizeof inherited, "%s", was != nullptr ? was : is_lost ? PERMS_CLOSED : live);

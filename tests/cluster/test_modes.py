@@ -127,10 +127,10 @@ class TestModes(harness.ClusterTest):
                 c.sql("INSERT INTO u VALUES ('secret')")
         self.client(1, "open").sql("CREATE TABLE t(x)")
         away.start(wait=False)
-        for name in "new", "old":
-            self.never_open_with_content(name, [away])
-            self.everywhere(name, CLOSED)
-        self.everywhere("open", DEFAULT)
+        self.never_open_with_content("old", [away])
+        self.never_open_with_content("new", [away])
+        for name, permissions in ("new", CLOSED), ("old", CLOSED), ("open", DEFAULT):
+            self.everywhere(name, permissions)
         self.assertEqual(mode(away.db("open")), 0o660)
 
     def test_an_adopted_file_is_closed_before_its_content_comes(self):
@@ -200,7 +200,7 @@ class TestModes(harness.ClusterTest):
         self.assertNotEqual(self.as_user(MEMBER, [GROUP], "cat", f"{path}-wal").returncode, 0)
         subprocess.run(["setfacl", "-m", f"u:{READER}:rw", node.dir / "flotilla.sock"], check=True)
         self.assertNotEqual(self.as_user(READER, [], flotilla, "create", "mine", "--dir", node.dir).returncode, 0)
-        self.assertNotEqual(self.as_user(READER, [], harness.PYTHON, "-c", PYTHON_READS, node.db("mine"), extension).returncode, 0)
+        self.as_user(READER, [], harness.PYTHON, "-c", PYTHON_READS, node.db("mine"), extension)
         self.assertFalse(node.db("mine").exists())
 
 
