@@ -365,6 +365,20 @@ class TestFoldersOfTheRelease(ArchiveTest, ReleasedTest):
         self.assertEqual({path.name for path in self.place.root.glob("*.db*")}, {"aux.db", "a:b.db"})
 
 
+class TestModesOfTheRelease(ReleasedTest):
+
+    def test_where_nodes_differ_the_most_closed_one_wins(self):
+        self.client(1).sql("CREATE TABLE t(x)")
+        self.cluster.wait_converged(self.database)
+        for node, mode in zip(self.cluster, (0o640, 0o600, 0o660)):
+            node.db(self.database).chmod(mode)
+        for node in self.cluster:
+            self.change(node, harness.DAEMON)
+            self.client(node, timeout=10).sql("INSERT INTO t VALUES (1)")
+            self.assertEqual(self.cluster[2].db(self.database).stat().st_mode & 0o777, 0o600)
+        wait_for("all to follow", lambda: {n.db(self.database).stat().st_mode & 0o777 for n in self.cluster} == {0o600})
+
+
 class TestSnapshotsOfTheRelease(ReleasedTest):
 
     def test_a_snapshot_of_each_is_understood_by_the_other(self):
