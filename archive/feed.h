@@ -91,6 +91,9 @@ struct feed
     struct feed_work *work; /* owned; NULL: it rests */
 };
 
+/* The term of this entry of the leader's log; 0: not known. */
+uint64_t feed_term_at(const struct feed_turn *turn, uint64_t index);
+
 /* Before the first turn: each line of the name, in ascending order. */
 void feed_meet(struct feed *f, const struct label *label, uint64_t cluster);
 

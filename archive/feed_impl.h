@@ -41,9 +41,6 @@ int feed_check_disk(struct feed_turn *turn, uint64_t bytes);
 
 /* ---- feed_line.c ---- */
 
-/* The term of this entry of the leader's log; 0: not known. */
-uint64_t feed_term_at(const struct feed_turn *turn, uint64_t index);
-
 /* Does that log have the entry that created the line's database? False if that is not certain. */
 bool feed_was_created(const struct feed *f, const struct feed_turn *turn);
 

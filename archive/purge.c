@@ -69,12 +69,8 @@ static int erase_line(const struct line *l, const struct label *label, struct er
 {
     struct line_files copies = {};
     struct label found = {};
-    int rc;
+    int rc = label_read(l, &found, nullptr);
 
-    if (label->cluster == all.writer.cluster && !is_purged(e->point, label->life, 0)) {
-        return FLO_OK;
-    }
-    rc = label_read(l, &found, nullptr);
     if (rc != FLO_OK && !line_is_fault(rc)) {
         return rc;
     }
@@ -92,6 +88,15 @@ static int erase_line(const struct line *l, const struct label *label, struct er
         return shorten(l, label, e);
     }
     return label->state == LINE_OPEN ? wait_for(l->store, e, "the end of a dropped database") : line_remove(l, true);
+}
+
+/* Was its database created after the order? A log that --recover has cut off may have had later lives, too. */
+static bool is_newer(const struct label *label, struct purge_point point)
+{
+    struct life logged = {label->life, feed_term_at(&(struct feed_turn){.terms = all.terms}, label->life)};
+
+    return label->cluster == all.writer.cluster && !is_purged(point, label->life, 0) && label->state != LINE_DIVERGED &&
+           life_matches(logged, (struct life){label->life, label->term});
 }
 
 /* While the track has the past, the feed could send it again. The roster shows whether a bucket has versions. */
@@ -141,6 +146,9 @@ int task_purge(struct task *t, struct store *s)
     for (unsigned i = 0; i < t->n_lines && rc == FLO_OK; i++) {
         struct label label = t->lines[i];
 
+        if (is_newer(&label, e.point)) {
+            continue;
+        }
         line_init(&l, s, t->name, label.id);
         pthread_mutex_unlock(&all.lock);
         rc = erase_line(&l, &label, &e);

@@ -47,6 +47,28 @@ static const char clean_up[] =
     "FROM t AS v WHERE name = 'sqlite_stat4' "
     "OR NOT rootpage AND EXISTS (SELECT 1 FROM t WHERE name IN (v.name || '_segdir', v.name || '_idx'))";
 
+/* An R-tree's node keeps deleted cells behind the others. A cell is an id and the coordinates; geopoly has four. */
+static const char clean_trees[] =
+    "WITH t AS (SELECT name, rootpage FROM sqlite_schema WHERE type = 'table'), "
+    "r AS (SELECT name, (SELECT count(*) FROM pragma_table_info(v.name)) + 1 - "
+    "  (SELECT count(*) FROM pragma_table_info(v.name || '_rowid')) AS n FROM t AS v WHERE NOT rootpage AND "
+    "  3 = (SELECT count(*) FROM t WHERE name IN (v.name || '_node', v.name || '_rowid', v.name || '_parent'))) "
+    "SELECT printf('UPDATE \"%w_node\" SET data = used_cells(data, %d)', name, 8 + 4 * iif(n < 2, 4, n)) FROM r";
+
+/* used_cells(NODE, CELL_BYTES): the node with zeros behind its last cell. */
+static void used_cells(sqlite3_context *context, int, sqlite3_value **values)
+{
+    const uint8_t *node = sqlite3_value_blob(values[0]);
+    size_t n = (size_t)sqlite3_value_bytes(values[0]);
+    size_t used = n < 4 ? n : 4 + (size_t)(node[2] << 8 | node[3]) * (size_t)sqlite3_value_int(values[1]);
+
+    if (used < n) {
+        sqlite3_result_blob64(context, memcpy(must(calloc(1, n)), node, used), n, free);
+    } else {
+        sqlite3_result_value(context, values[0]);
+    }
+}
+
 static int add_statement(void *script, int n, char **values, char **names)
 {
     (void)n;
@@ -66,6 +88,8 @@ static bool vacuum(const char *path, const char *label, unsigned timeout_s)
               sqlite3_busy_timeout(db, (int)timeout_s * 1000) == SQLITE_OK &&
               sqlite3_exec(db, "PRAGMA flotilla_pipeline = off; PRAGMA flotilla_read = linearizable;"
                                "PRAGMA secure_delete = ON", nullptr, nullptr, nullptr) == SQLITE_OK &&
+              sqlite3_create_function(db, "used_cells", 2, SQLITE_UTF8, nullptr, used_cells, nullptr, nullptr) == SQLITE_OK &&
+              sqlite3_exec(db, clean_trees, add_statement, script, nullptr) == SQLITE_OK &&
               sqlite3_exec(db, clean_up, add_statement, script, nullptr) == SQLITE_OK;
 
     sqlite3_str_appendall(script, "VACUUM");

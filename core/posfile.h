@@ -100,6 +100,7 @@ struct pos_perms
 {
     uint64_t inode;       /* of the database file */
     uint64_t file, value; /* hashes: of its permissions, and of the cluster's for it; 0: not known */
+    uint64_t index;       /* of the log's entry that set that value */
 };
 
 /* Whose the files are: of which database of that name, and whether they were put

@@ -72,6 +72,7 @@ struct db_row
 
     struct schema_state schema;
     uint64_t shadows; /* see catalog_cast_shadow */
+    bool is_purging; /* a purge is replacing its history by a new copy, which a drop would prevent */
     uint64_t perms_file, perms_value; /* db_perms.c: hashes, as of the last comparison */
     enum row_files files;
     enum row_pages pages;

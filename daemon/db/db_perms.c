@@ -30,6 +30,7 @@ struct perms_step
 {
     struct db *db;
     perms_text value, wish; /* the registry's, "" while it is not known; what it should be */
+    uint64_t index;         /* of that value; 0: the key is absent */
     struct pos_perms asked; /* the note that holds once this node's last proposal is in effect */
     uint64_t file;          /* its hash afterwards; 0: it was not there */
     bool has_failed;
@@ -66,11 +67,6 @@ static bool is_same(const char *a, const char *b)
 static uint64_t text_hash(const char *text)
 {
     return XXH3_64bits(text, strlen(text)) | 1;
-}
-
-static int propose(struct node *n, const char *name, const char *value)
-{
-    return registry_propose(n, KEY(LIVE, name), is_same(value, PERMS_DEFAULT) ? nullptr : value);
 }
 
 /* ---- The file ------------------------------------------------------------------------------ */
@@ -149,12 +145,13 @@ void perms_step_run(struct perms_step *s)
     s->file = hash_of(s->db, &p);
     is_undecided = (st.st_mode & ALLPERMS) == UNDECIDED_MODE;
     if (is_undecided) {
-        *replica_perms_note(r) = (struct pos_perms){st.st_ino, s->file, 0};
+        *replica_perms_note(r) = (struct pos_perms){.inode = st.st_ino, .file = s->file};
     }
     if (s->value[0] == '\0') {
         return;
     }
     note = s->asked.value == text_hash(s->value) ? s->asked : *replica_perms_note(r);
+    note = s->index >= note.index ? note : (struct pos_perms){};
     if (note.file != s->file || note.value != text_hash(s->value)) {
         perms_print(&p, local);
         decide(s, p, local, note, st.st_ino);
@@ -167,7 +164,7 @@ void perms_step_run(struct perms_step *s)
             s->file = hash_of(s->db, &wanted);
         }
     }
-    s->asked = (struct pos_perms){st.st_ino, s->file, text_hash(s->wish)};
+    s->asked = (struct pos_perms){st.st_ino, s->file, text_hash(s->wish), s->index};
     if (is_same(s->wish, s->value)) {
         s->asked.value = s->has_failed ? 0 : s->asked.value; /* the next opening tries again */
         *replica_perms_note(r) = s->asked;
@@ -180,8 +177,10 @@ void perms_step_run(struct perms_step *s)
 
 struct perms_step *perms_step_new(struct db *db)
 {
+    const struct registry_entry *e = registry_table_find(&db->node->registry->log, KEY(LIVE, db->name));
     struct perms_step *s = db_allocate(db, sizeof *s);
 
+    s->index = e != nullptr ? e->index : 0;
     s->db = db;
     s->asked = db->perms_asked;
     snprintf(s->value, sizeof s->value, "%s", value_for(db->node, db->name));
@@ -199,7 +198,9 @@ void perms_step_end(struct perms_step *s)
     db->perms_are_proposed = false;
     if (s->file != 0 && s->value[0] != '\0' && db->row != nullptr && !db->node->closing) {
         if (!is_same(s->wish, s->value)) {
-            rc = is_same(s->value, value_for(db->node, db->name)) ? propose(db->node, db->name, s->wish) : FLO_BUSY;
+            rc = is_same(s->value, value_for(db->node, db->name))
+                     ? registry_propose(db->node, KEY(LIVE, db->name), s->wish)
+                     : FLO_BUSY;
         }
         db->perms_asked = s->asked;
         db->perms_are_proposed = rc == FLO_BUSY || rc == FLO_NOTLEADER;
@@ -324,8 +325,7 @@ void db_perms_dropped(struct node *n, const char *name, uint64_t index)
     }
 }
 
-/* A chmod just before the request counts. */
-static bool is_changing(struct db *db)
+bool db_perms_are_changing(struct db *db)
 {
     if (db == nullptr) {
         return false;
@@ -345,7 +345,7 @@ int db_perms_inherit(struct node *n, const char *name, char kind, const char *so
                    (kind == WIRE_LIKE_ARCHIVED || (kind == WIRE_LIKE_DROPPED && find(n, FORGOTTEN, nullptr) != nullptr));
     perms_text inherited, wish;
 
-    if (!n->replayed || is_changing(from) || is_changing(to)) {
+    if (!n->replayed || db_perms_are_changing(from) || db_perms_are_changing(to)) {
         return FLO_BUSY;
     }
     if (is_other) {
@@ -357,5 +357,5 @@ int db_perms_inherit(struct node *n, const char *name, char kind, const char *so
         return FLO_NOTFOUND;
     }
     perms_meet(find(n, KEY(LIVE, name), inherited), inherited, wish);
-    return propose(n, name, wish);
+    return registry_propose(n, KEY(LIVE, name), wish);
 }

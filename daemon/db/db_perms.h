@@ -1,6 +1,6 @@
 /* Who may use a database is the same on all nodes. The registry has it, as perms_text.h writes it:
  *
- *   access/db/NAME    unless it is the default. It may come before the database, for a restore or a rename
+ *   access/db/NAME    absent: the default. It may come before the database, for a restore or a rename
  *   access/was/NAME   what all dropped databases of that name allowed, for their restores
  *
  * The position file has a note of the file's permissions and the registry's value when the two last agreed. It tells
@@ -11,6 +11,7 @@
  *   both           what both allow is proposed
  *   not known      the same; but a file with the default says nothing, and neither does an absent key
  *
+ * A note is also void if the registry is older than it, as after --recover or a fork.
  * A replay passes through outdated values. Until it ends, new files stay closed, and others follow only what is news.
  * Loop thread, unless noted. */
 #ifndef FLOTILLA_DB_PERMS_H
@@ -33,6 +34,9 @@ void db_perms_seen(struct db *db, uint64_t hash);
 
 /* True until file and registry agree, as far as they can. First content waits for that. */
 bool db_perms_are_pending(struct db *db);
+
+/* The same, but it looks at the file first, so that a chmod just before a request counts. db may be NULL. */
+bool db_perms_are_changing(struct db *db);
 
 /* Has the registry news for it? dbs_perms_tick has the sweep open those that are asleep. */
 bool db_perms_are_due(const struct node *n, const struct db_row *row);

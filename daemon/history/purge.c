@@ -369,10 +369,14 @@ static bool go_on(struct purges *all, struct purge *p)
 {
     struct node *n = all->node;
     const char *awaited = p->steps & STEP_REPLICA ? empty_replica(n, p) : nullptr;
+    struct db_row *row = catalog_find(n->catalog, p->name);
     bool is_reported;
 
     p->steps &= awaited == nullptr ? ~(unsigned)STEP_REPLICA : ALL_STEPS;
     p->steps &= !n->history->is_running ? ~(unsigned)STEP_HISTORY : ALL_STEPS;
+    if (row != nullptr) {
+        row->is_purging = p->steps & STEP_HISTORY && history_life(row) == p->point.life;
+    }
     if (p->steps & STEP_HISTORY && uv_now(n->loop) >= all->hurry_at) {
         all->hurry_at = uv_now(n->loop) + HURRY_MS;
         history_hurry(n->history);

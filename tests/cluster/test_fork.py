@@ -37,6 +37,20 @@ class TestFork(OwnCluster):
         self.assertNotIn("Archive", shown)
         self.assertIn("max_clients = 77", (directory / "flotillad.conf").read_text())
 
+    def test_a_closed_database_stays_closed_although_the_registry_is_lost(self):
+        one, = self.begin(1)
+        one.db().chmod(0o600)
+        registry = one.dir / "flotilla.pem.registry"
+        harness.wait_for("the cluster to know", lambda: registry.exists() and "access/db/app" in registry.read_text())
+        directory = copy(one)
+        (directory / registry.name).unlink()
+        self.cli("fork", "--dir", directory, "--address", f"127.0.0.1:{harness.free_base_port(1)}")
+        fork = self.node_in(directory, one)
+        insert(fork, 2)
+        harness.wait_for("the fork to know", lambda: (directory / registry.name).exists()
+                         and "access/db/app" in (directory / registry.name).read_text())
+        self.assertEqual(fork.db().stat().st_mode & 0o777, 0o600)
+
     def test_a_fork_grows_and_shares_no_key_with_its_original(self):
         first = self.fork(copy(*self.begin(1)))
         second = self.fork(copy(first, "second"))

@@ -155,6 +155,14 @@ class TestModes(harness.ClusterTest):
         self.client(1, "copy").sql("CREATE TABLE t(x)")
         self.everywhere("copy", DEFAULT)
 
+    def test_a_chmod_just_before_a_drop_counts(self):
+        name, directory = self.make(), self.cluster[1].dir
+        txid = self.client(1, name).one("SELECT flotilla_position()").split(":")[0]
+        set_acl(self.cluster[1].db(name), CLOSED)
+        self.cli("drop", name, "--yes", "--dir", directory)
+        self.cli("restore", name, "--at", txid, "--dir", directory)
+        self.everywhere(name, CLOSED)
+
     def test_a_dropped_databases_moment_closes_its_successor_but_the_successors_own_does_not(self):
         name, directory = self.make(permissions=CLOSED), self.cluster[1].dir
         self.everywhere(name, CLOSED)

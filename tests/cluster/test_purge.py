@@ -13,6 +13,7 @@ import types
 import backups
 import harness
 import s3mock
+import test_recover_archive
 from backups import LARGE, PATIENCE_S, ask, ask_at
 from harness import wait_for
 
@@ -142,6 +143,51 @@ class TestPurge(PurgeTest):
         self.purge(site, "app")
         self.assertEqual(self.holders(site, word.encode()), [])
         self.assertEqual(backups.words_of(site.sql("app", "SELECT x FROM f('kept')")), ["kept"])
+
+    def test_an_r_tree_forgets_deleted_cells(self):
+        site = self.site(archives=False)
+        site.create("app")
+        cell = b"A" + os.urandom(7) + (52520008).to_bytes(4) * 2
+        for sql in ("CREATE VIRTUAL TABLE r USING rtree_i32(id, x0, x1, +note)",
+                    "INSERT INTO r VALUES (1, 1, 2, 'kept'), (2, 3, 4, 'too')",
+                    f"INSERT INTO r VALUES ({int.from_bytes(cell[:8])}, 52520008, 52520008, '')", "DELETE FROM r WHERE id > 2"):
+            site.sql("app", sql)
+        self.assertTrue(self.holders(site, cell * 4))
+        self.purge(site, "app")
+        self.assertEqual(self.holders(site, cell * 4), [])
+        with site[1].client("app") as c:
+            self.assertEqual(c.one("SELECT rtreecheck('r') || sum(x1) FROM r WHERE x1 > 1"), "ok6")
+
+    def test_a_drop_during_a_purge_leaves_the_present_to_restore(self):
+        site = self.site()
+        site.make("app", "kept")
+        site.add("app", "big", 30_000_000)
+        purge = threading.Thread(target=self.purge, args=(site, "app"))
+        purge.start()
+        self.addCleanup(purge.join)
+        wait_for("the order", lambda: site[1].http("/_raft/purge?db=app")[1]["order"] != "0", PATIENCE_S)
+        at = backups.true_time()
+        wait_for("the drop", lambda: site.run("drop", "app", "--yes", code=None).returncode == 0, PATIENCE_S)
+        purge.join()
+        site.run("restore", "app", "--at", at, "--yes")
+        self.assertEqual(site.words("app"), ["kept", "big"])
+
+
+class TestAfterRecovery(PurgeTest, test_recover_archive.SurvivorTest):
+    def test_a_database_that_only_the_lost_log_had_is_erased_or_named(self):
+        site, secrets = self.filled(), []
+        def miss():
+            site.drop("app")
+            site.make("app", "anew")
+            secrets.append(self.hide(site, "app")[0])
+        self.fall_behind(site, miss)
+        self.recover(site, self.show(site)[1])
+        site.start(site[1])
+        site.wait_sent()
+        for old_log in site[1].dir.glob("raft.*"):
+            shutil.rmtree(old_log)
+        self.assertIn("keeps the folder app.db~2", self.purge(site, "app", code=1))
+        self.assertTrue(self.holders(site, *secrets))
 
 
 class TestBucket(PurgeTest):

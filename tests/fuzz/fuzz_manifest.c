@@ -136,6 +136,10 @@ void peers_ask_leader(struct peers *p, struct peer_request *r, struct wire_msg *
     peers_send(p, 0, m);
 }
 
+void db_perms_dropped(struct node *, const char *, uint64_t)
+{
+}
+
 static void member_left(struct node *n, uint32_t id)
 {
     (void)n;
