@@ -89,7 +89,8 @@ int age_identities_read(struct age_identities *ids, const char *file, char *why)
     }
     text = textfile_read(file, false, error);
     if (text == nullptr) {
-        return fail_with(why, FLO_INVALID, "%s", error);
+        return fail_with(why, FLO_INVALID, "%s%s", error,
+                         strstr(error, "NUL") != nullptr ? "; if age has encrypted it, use --identity <(age -d FILE)" : "");
     }
     for (const char *key = text; rc == FLO_OK && (key = strcasestr(key, PRIVATE "1")) != nullptr; key++) {
         if (ids->n == AGE_IDENTITIES_MAX) {

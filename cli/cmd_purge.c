@@ -30,7 +30,8 @@ static const char usage[] =
     "\n"
     "  DB               ./FILE always means exactly that file\n"
     "  --yes            do not ask. Required without a terminal\n"
-    "  --no-vacuum      you have run VACUUM since the rows were deleted\n"
+    "  --no-vacuum      since the rows were deleted, you have optimized all full-text\n"
+    "                   tables and run VACUUM\n"
     "  --node N         vacuum through this node; else through any that runs here\n"
     "  --timeout S      seconds to wait for other writers, and then for the nodes\n"
     "                   (default 60)\n"
@@ -77,8 +78,8 @@ static int add_statement(void *script, int n, char **values, char **names)
     return 0;
 }
 
-/* False after a complaint. */
-static bool vacuum(const char *path, const char *label, unsigned timeout_s)
+/* Without is_whole, only what an application's VACUUM leaves. False after a complaint. */
+static bool vacuum(const char *path, const char *label, bool is_whole, unsigned timeout_s)
 {
     sqlite3_str *script = sqlite3_str_new(nullptr);
     sqlite3 *db = nullptr;
@@ -90,15 +91,16 @@ static bool vacuum(const char *path, const char *label, unsigned timeout_s)
                                "PRAGMA secure_delete = ON", nullptr, nullptr, nullptr) == SQLITE_OK &&
               sqlite3_create_function(db, "used_cells", 2, SQLITE_UTF8, nullptr, used_cells, nullptr, nullptr) == SQLITE_OK &&
               sqlite3_exec(db, clean_trees, add_statement, script, nullptr) == SQLITE_OK &&
-              sqlite3_exec(db, clean_up, add_statement, script, nullptr) == SQLITE_OK;
+              (!is_whole || sqlite3_exec(db, clean_up, add_statement, script, nullptr) == SQLITE_OK);
 
-    sqlite3_str_appendall(script, "VACUUM");
+    sqlite3_str_appendall(script, is_whole ? "VACUUM" : ";");
     ok = ok && sqlite3_exec(db, must(sqlite3_str_value(script)), nullptr, nullptr, nullptr) == SQLITE_OK;
     if (!ok) {
         complain("%s cannot be vacuumed, so nothing was purged: %s", label, db != nullptr ? sqlite3_errmsg(db) : error);
     }
     if (!ok && sqlite3_errcode(db) == SQLITE_ERROR) {
-        complain("if it needs the application's functions or collations, run VACUUM there, and this with --no-vacuum");
+        complain("if it needs a newer SQLite, set sqlite_library. If it needs the application's code, run this there: "
+                 "INSERT INTO T(T) VALUES ('optimize') for each full-text table T, and VACUUM. Then give --no-vacuum");
     }
     sqlite3_free(sqlite3_str_finish(script));
     (void)sqlite3_close(db);
@@ -139,9 +141,10 @@ static unsigned count(json_t *answer, const char *state)
 
 static int report(json_t *answer, const struct args *a)
 {
-    json_t *places = json_at(answer, "places");
+    json_t *places = json_at(answer, "places"), *formers = json_at(answer, "former_names");
     const char *name = json_text(answer, "database", "?");
-    bool is_done = count(answer, "done") == json_array_size(places) && json_array_size(places) > 0;
+    bool is_done = count(answer, "done") == json_array_size(places) && json_array_size(places) > 0 &&
+                   json_array_size(formers) == 0;
 
     if (a->json) {
         print_json(json_incref(answer));
@@ -160,6 +163,10 @@ static int report(json_t *answer, const struct args *a)
             snprintf(node, sizeof node, "node %lld", id);
             complain("%s: %s", id != 0 ? node : "the archive", json_text(place, "message", "?"));
         }
+    }
+    for (size_t i = 0; i < json_array_size(formers); i++) {
+        complain("%s was renamed or copied from %s, whose past may have the same rows: purge that too", name,
+                 json_string_value(json_array_get(formers, i)));
     }
     if (!is_done) {
         complain("the past of %s is not erased everywhere; it is safe to run this again", name);
@@ -236,7 +243,7 @@ static int purge_name(const struct args *a, char **http, const char *dir, const 
     }
     rc = rc == CLI_OK && !may_begin(&f, a, dir, name) ? CLI_REFUSED : rc;
     if (rc == CLI_OK && json_flag(f.json, "exists")) {
-        if (vacuums && !vacuum(path, db_label(name), timeout_s)) {
+        if (!vacuum(path, db_label(name), vacuums, timeout_s)) {
             rc = CLI_REFUSED;
         } else if (!import_position(path, timeout_s, &position)) {
             complain("%s cannot be read on this node, so nothing was purged: see 'flotilla status'", db_label(name));
@@ -246,6 +253,9 @@ static int purge_name(const struct args *a, char **http, const char *dir, const 
     }
     order = format("%s&after=%s%s", route, json_text(f.json, "order", "0"), txid);
     rc = rc == CLI_OK ? purge(&f, a, http, route, order, timeout_s) : rc;
+    if (rc == CLI_OK && !vacuums && txid[0] != '\0') {
+        complain("note: deleted rows that your own VACUUM has not removed are still in its free pages; that was not checked");
+    }
     fetch_close(&f);
     free(order);
     free(route);

@@ -246,7 +246,8 @@ int cmd_token(int argc, char **argv)
         return CLI_USAGE;
     }
     if (!token_name_valid(a.words[1])) {
-        complain("token: a name must have 1 to %d letters, digits, - and _", TOKEN_NAME_MAX);
+        complain("token: a name must have 1 to %d letters, digits, - and _%s", TOKEN_NAME_MAX,
+                 revokes ? ": give the NAME that it was made with, not the token" : "");
         return CLI_USAGE;
     }
     if (strcmp(a.words[1], TOKEN_OWN_NAME) == 0 || (!revokes && strcmp(a.words[1], TOKEN_GROUP_NAME) == 0)) {

@@ -347,7 +347,7 @@ static int restore_lines(struct run *run)
     free(run->items);
     n_restored = json_array_size(run->to->results);
     if (n_restored > 0 && run->to->dir != NULL && !run->to->args->json) {
-        say(stdout, "A database that was new to this cluster has mode 600; chmod 660 opens it to the group.\n");
+        say(stdout, "Where this cluster knew no permissions, the mode is 600; chmod 660 opens it to the group.\n");
     }
     if (run->is_all && (!knows_all(run) || run->n_failed > 0 || n_restored == 0)) {
         complain("%zu %s restored, and %zu failed%s%s", n_restored,

@@ -207,9 +207,10 @@ struct wire_blob
 #define WIRE_VERB_CHECK "check"
 
 /* Before a restore or a rename: the database in arg is to allow no more than another. The verb goes on with one of
- * these letters and that one's name. FLO_OK: it will. FLO_NOTFOUND: the other has the default. FLO_BUSY: ask again. */
+ * these letters and that one's name. FLO_OK: it will. FLO_NOTFOUND: the other has the default. FLO_BUSY: ask again.
+ * WIRE_LIKE_MOVED is WIRE_LIKE_PRESENT, and also records the other as a former name (daemon/history/purge.h). */
 #define WIRE_VERB_LIKE "like "
-enum { WIRE_LIKE_PRESENT = 'n', WIRE_LIKE_DROPPED = 'd', WIRE_LIKE_ARCHIVED = 'a' };
+enum { WIRE_LIKE_PRESENT = 'n', WIRE_LIKE_DROPPED = 'd', WIRE_LIKE_ARCHIVED = 'a', WIRE_LIKE_MOVED = 'm' };
 
 /* Of a reader that has found a corrupt page: check it, and repair it if it is. arg: its number, a space,
  * and the database. FLO_BUSY: ask again. */

@@ -84,7 +84,7 @@ static struct db *apply_record(struct node *n, const void *bytes, size_t len,
         case RECORD_DROP:
             if (row != NULL) {
                 catalog_cast_shadow(n->catalog, row->name);
-                db_perms_dropped(n, row->name, this_index(n));
+                db_perms_dropped(n, row, this_index(n));
                 db_drop_row(n, row);
             }
             break;

@@ -144,7 +144,7 @@ static int copy_out(sqlite3 *source, const char *to, struct perms perms)
 static bool inherit(const struct place *from, const struct place *to)
 {
     return from == NULL || !from->is_locked || strcmp(from->dir, to->dir) != 0 ||
-           import_inherit(to->dir, to->name, WIRE_LIKE_PRESENT, from->name, IMPORT_TIMEOUT_S);
+           import_inherit(to->dir, to->name, WIRE_LIKE_MOVED, from->name, IMPORT_TIMEOUT_S);
 }
 
 static int copy_to_new_name(sqlite3 *source, const struct place *from, struct place *to, uid_t owner, struct perms like)

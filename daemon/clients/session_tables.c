@@ -12,6 +12,7 @@
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/db_perms.h"
 #include "daemon/db/folders.h"
+#include "daemon/history/purge.h"
 #include "daemon/members/proposal.h"
 
 /* ---- Tables and admin verbs --------------------------------------------------------------------------- */
@@ -176,7 +177,11 @@ void session_admin(struct session *s, const struct wire_msg *m)
         const char *kind = m->admin.verb + strlen(WIRE_VERB_LIKE);
 
         if (kind[0] != '\0' && db_name_valid(kind + 1) && db_name_valid(m->admin.arg)) {
-            rc = db_perms_inherit(s->owner->node, m->admin.arg, kind[0], kind + 1, session_role(s, "") == ROLE_ADMIN);
+            bool is_moved = kind[0] == WIRE_LIKE_MOVED;
+
+            rc = is_moved ? purge_note_former(s->owner->node, m->admin.arg, kind + 1) : FLO_OK;
+            rc = rc != FLO_OK ? rc : db_perms_inherit(s->owner->node, m->admin.arg, is_moved ? WIRE_LIKE_PRESENT : kind[0],
+                                                      kind + 1, session_role(s, "") == ROLE_ADMIN);
         }
     } else if (strcmp(m->admin.verb, "resync") == 0) {
         rc = node_force_resync(s->owner->node, m->admin.arg, text, sizeof text);

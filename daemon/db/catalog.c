@@ -192,6 +192,7 @@ void catalog_close(struct catalog *c)
     while (c->rows.n > 0) {
         catalog_remove(c, catalog_at(c, c->rows.n - 1));
     }
+    name_list_free(&c->overtaken);
 }
 
 /* ---- Paths --------------------------------------------------------------------------------- */

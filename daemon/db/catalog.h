@@ -89,6 +89,7 @@ struct catalog
     unsigned n_syncing; /* db_lack.c's */
     size_t n_unreadable;
     uint64_t perms_version; /* db_perms.c's */
+    struct name_list overtaken; /* db_perms.c's; owned */
     uint8_t dropped_origins[COMMIT_ID_ORIGINS / 8]; /* a bit for each; db_outcome.c's */
 
     /* Of those that are asleep. */

@@ -26,6 +26,13 @@
 #define AWAITS_UPGRADE 2       /* in place of a value's hash, which is odd */
 #define UNDECIDED_MODE 01600 /* of a new file. It is made in one call, so no crash leaves it looking like a chmod */
 
+/* A dropped database whose last chmod is not in the registry. */
+struct overtaken
+{
+    const char *name; /* first */
+    char letters[];
+};
+
 struct perms_step
 {
     struct db *db;
@@ -72,33 +79,38 @@ static uint64_t text_hash(const char *text)
 /* ---- The file ------------------------------------------------------------------------------ */
 
 /* The group that new files get. */
-static gid_t home_group(const struct db *db)
+static gid_t home_group(const struct node *n)
 {
     struct stat st;
 
-    return stat(db->node->settings.dir, &st) == 0 && (st.st_mode & S_ISGID) != 0 ? st.st_gid : getegid();
+    return stat(n->settings.dir, &st) == 0 && (st.st_mode & S_ISGID) != 0 ? st.st_gid : getegid();
 }
 
-static uint64_t hash_of(const struct db *db, struct perms *p)
+static uint64_t hash_of(const struct node *n, struct perms *p)
 {
     char path[DIRFILE_PATH_BYTES];
     struct stat st;
 
-    dirfile_path(db->node->settings.dir, IDENTITY_FILE, path);
-    if (p->group == home_group(db) || (stat(path, &st) == 0 && p->group == st.st_gid)) {
+    dirfile_path(n->settings.dir, IDENTITY_FILE, path);
+    if (p->group == home_group(n) || (stat(path, &st) == 0 && p->group == st.st_gid)) {
         p->group = PERMS_HOME;
     }
     return XXH3_64bits(p, perms_bytes(p)) | 1;
 }
 
-uint64_t db_perms_hash(const struct db *db)
+static uint64_t file_hash(const struct node *n, const char *name)
 {
     char path[DB_PATH_BYTES];
     struct perms p;
     struct stat st;
 
-    db_path(path, db->node->settings.dir, db->name, "");
-    return perms_read(path, &p, &st) ? hash_of(db, &p) : 0;
+    db_path(path, n->settings.dir, name, "");
+    return perms_read(path, &p, &st) ? hash_of(n, &p) : 0;
+}
+
+uint64_t db_perms_hash(const struct db *db)
+{
+    return file_hash(db->node, db->name);
 }
 
 void perms_step_make_file(const struct perms_step *s)
@@ -142,7 +154,7 @@ void perms_step_run(struct perms_step *s)
     if (!perms_read(path, &p, &st) || st.st_ino != replica_inode(r)) {
         return;
     }
-    s->file = hash_of(s->db, &p);
+    s->file = hash_of(s->db->node, &p);
     is_undecided = (st.st_mode & ALLPERMS) == UNDECIDED_MODE;
     if (is_undecided) {
         *replica_perms_note(r) = (struct pos_perms){.inode = st.st_ino, .file = s->file};
@@ -159,9 +171,9 @@ void perms_step_run(struct perms_step *s)
             struct perms wanted = perms_parse(s->wish);
 
             wanted.of[0] = p.of[0];
-            wanted.group = wanted.group != PERMS_HOME ? wanted.group : p.group == PERMS_HOME ? st.st_gid : home_group(s->db);
+            wanted.group = wanted.group != PERMS_HOME ? wanted.group : p.group == PERMS_HOME ? st.st_gid : home_group(s->db->node);
             s->has_failed = !perms_write(path, &wanted);
-            s->file = hash_of(s->db, &wanted);
+            s->file = hash_of(s->db->node, &wanted);
         }
     }
     s->asked = (struct pos_perms){st.st_ino, s->file, text_hash(s->wish), s->index};
@@ -298,17 +310,46 @@ void dbs_perms_tick(struct node *n)
         }
     }
     c->perms_version = version;
+    for (size_t i = c->overtaken.n; i-- > 0;) {
+        struct overtaken *o = c->overtaken.items[i];
+        int rc = registry_propose(n, KEY(DROPPED, o->name), PERMS_CLOSED);
+
+        if (rc != FLO_BUSY && rc != FLO_NOTLEADER) {
+            name_list_remove(&c->overtaken, o);
+            free(o);
+        }
+    }
 }
 
 /* ---- From one database to another ---------------------------------------------------------- */
 
-void db_perms_dropped(struct node *n, const char *name, uint64_t index)
+static void note_overtaken(struct node *n, const struct db_row *row)
 {
-    const char *last = find(n, KEY(LIVE, name), nullptr);
+    uint64_t hash = n->replayed && row->perms_file != 0 ? file_hash(n, row->name) : 0;
+    struct overtaken *o;
+
+    if (hash == 0 || (hash == row->perms_file && (row->db == nullptr || !row->db->perms_are_proposed)) ||
+        name_list_find(&n->catalog->overtaken, row->name) != nullptr) {
+        return;
+    }
+    o = malloc(sizeof *o + strlen(row->name) + 1);
+    if (o != nullptr) {
+        o->name = memcpy(o->letters, row->name, strlen(row->name) + 1);
+    }
+    if (o == nullptr || !name_list_add(&n->catalog->overtaken, o)) {
+        log_warn("mode_not_followed", "db=%s hint=\"out of memory: check its mode if you restore it\"", log_db(row->name));
+        free(o);
+    }
+}
+
+void db_perms_dropped(struct node *n, const struct db_row *row, uint64_t index)
+{
+    const char *name = row->name, *last = find(n, KEY(LIVE, name), nullptr);
     const struct registry_entry *e, *oldest = nullptr;
     size_t at = 0, count = 0;
     perms_text all;
 
+    note_overtaken(n, row);
     if (last == nullptr && find(n, KEY(DROPPED, name), nullptr) == nullptr) {
         return;
     }
@@ -325,7 +366,8 @@ void db_perms_dropped(struct node *n, const char *name, uint64_t index)
     }
 }
 
-bool db_perms_are_changing(struct db *db)
+/* A chmod just before the request counts. */
+static bool is_changing(struct db *db)
 {
     if (db == nullptr) {
         return false;
@@ -345,7 +387,7 @@ int db_perms_inherit(struct node *n, const char *name, char kind, const char *so
                    (kind == WIRE_LIKE_ARCHIVED || (kind == WIRE_LIKE_DROPPED && find(n, FORGOTTEN, nullptr) != nullptr));
     perms_text inherited, wish;
 
-    if (!n->replayed || db_perms_are_changing(from) || db_perms_are_changing(to)) {
+    if (!n->replayed || n->catalog->overtaken.n > 0 || is_changing(from) || is_changing(to)) {
         return FLO_BUSY;
     }
     if (is_other) {

@@ -35,15 +35,12 @@ void db_perms_seen(struct db *db, uint64_t hash);
 /* True until file and registry agree, as far as they can. First content waits for that. */
 bool db_perms_are_pending(struct db *db);
 
-/* The same, but it looks at the file first, so that a chmod just before a request counts. db may be NULL. */
-bool db_perms_are_changing(struct db *db);
-
 /* Has the registry news for it? dbs_perms_tick has the sweep open those that are asleep. */
 bool db_perms_are_due(const struct node *n, const struct db_row *row);
 void dbs_perms_tick(struct node *n);
 
-/* For Raft's state machine. */
-void db_perms_dropped(struct node *n, const char *name, uint64_t index);
+/* For Raft's state machine. If the drop has overtaken a chmod on this node, restores of it will be closed. */
+void db_perms_dropped(struct node *n, const struct db_row *row, uint64_t index);
 
 /* Answers WIRE_VERB_LIKE. */
 int db_perms_inherit(struct node *n, const char *name, char kind, const char *source, bool is_admin);

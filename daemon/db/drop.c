@@ -10,7 +10,6 @@
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/db_damage.h"
-#include "daemon/db/db_perms.h"
 #include "daemon/members/read_index.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/proposal.h"
@@ -345,17 +344,15 @@ static void lock_told(struct peer_request *r, const struct wire_msg *m, int rc)
 
 static void ask_lock(struct drop *d)
 {
-    struct db *db = db_find(d->node, d->name);
+    const struct db *db = db_find(d->node, d->name);
     struct wire_msg m = {.type = MSG_PEER_LOCK, .of = d->life};
     bool is_purging = db != NULL && db->row->is_purging && !is_damaged(d);
-    /* A restore needs the permissions. If they cannot be recorded, the drop goes on all the same. */
-    bool awaits_perms = ms_left(d) > DROP_WAIT_MS / 2 && db_perms_are_changing(db);
 
     if (ms_left(d) == 0 && is_purging) {
         give_up(d, FLO_BUSY, "it is being purged, and could not be restored if it were dropped now: try again later");
     } else if (ms_left(d) == 0) {
         give_up(d, FLO_NOLEADER, "no leader: is there a majority of nodes?");
-    } else if (d->node->view.ready && !is_purging && !awaits_perms) {
+    } else if (d->node->view.ready && !is_purging) {
         strcpy(m.peer_lock.db, d->name);
         m.peer_lock.timeout_ms = ms_left(d);
         m.peer_lock.txid = db != NULL ? db->fsm.txid : 0;

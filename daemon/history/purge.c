@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <xxhash.h>
 
 #include "core/dirfile.h"
 #include "core/error.h"
@@ -22,6 +23,8 @@
 #include "daemon/raft/backend.h"
 
 #define ORDERS "purge/"
+#define FORMER "former/"
+#define FORMER_MAX 10000
 #define DONE_FILE "purged" /* in raft/ */
 #define STEP_MS 100
 #define HURRY_MS 500
@@ -107,6 +110,44 @@ int purge_order(struct node *n, const char *db, const uint64_t *txid, uint64_t a
     snprintf(key, sizeof key, ORDERS "%s", db);
     snprintf(value, sizeof value, "%" PRIu64 " %" PRIu64 " %" PRIu64, point.life, point.txid, index);
     return registry_propose(n, key, value);
+}
+
+static const char *former_key(const char *db, const char *former, char key[REGISTRY_KEY_MAX + 1])
+{
+    snprintf(key, REGISTRY_KEY_MAX + 1, FORMER "%016" PRIx64 "/%s", XXH3_64bits(db, strlen(db)), former);
+    return key;
+}
+
+int purge_note_former(struct node *n, const char *db, const char *former)
+{
+    const struct registry_entry *e, *oldest = nullptr;
+    char key[REGISTRY_KEY_MAX + 1], order[24];
+    struct purge_point unused;
+    size_t at = 0, count = 0;
+
+    for (; (e = registry_table_next(registry_current(n), FORMER, &at)) != nullptr; count++) {
+        oldest = oldest == nullptr || e->index < oldest->index ? e : oldest;
+    }
+    if (count > FORMER_MAX) {
+        (void)registry_propose(n, oldest->key, nullptr); /* else the next call does it */
+    }
+    snprintf(order, sizeof order, "%" PRIu64, purge_find(n, former, &unused));
+    return registry_propose(n, former_key(db, former, key), order);
+}
+
+const char *purge_next_former(const struct node *n, const char *db, size_t *at)
+{
+    char prefix[REGISTRY_KEY_MAX + 1];
+    size_t n_prefix = strlen(former_key(db, "", prefix));
+    const struct registry_entry *e;
+    struct purge_point unused;
+
+    while ((e = registry_table_next(registry_current(n), prefix, at)) != nullptr) {
+        if (purge_find(n, e->key + n_prefix, &unused) <= strtoull(e->value, nullptr, 10)) {
+            return e->key + n_prefix;
+        }
+    }
+    return nullptr;
 }
 
 enum purge_state purge_report(const struct node *n, const char *db, uint32_t id, const char **text)
@@ -285,6 +326,16 @@ static struct purges *purges_of(struct job *job)
     return (struct purges *)((char *)job - offsetof(struct purges, job));
 }
 
+/* A database may be called app.db.kept-1. */
+static bool is_kept(const char *file)
+{
+    size_t n = db_side_file(file);
+    char stem[NAME_MAX + 1];
+
+    snprintf(stem, sizeof stem, "%.*s", n > 0 ? (int)n : NAME_MAX, file);
+    return db_kept_file(stem) || (n > 0 && strcmp(strrchr(file, '.'), ".kept-wal") == 0);
+}
+
 /* Add the names in that folder that begin with `kept`, and with has_logs the logs that were set aside. */
 static void find_kept(struct purges *all, const char *folder, const char *kept, bool has_logs)
 {
@@ -295,7 +346,7 @@ static void find_kept(struct purges *all, const char *folder, const char *kept, 
     while (d != nullptr && (e = readdir(d)) != nullptr) {
         size_t n = strlen(all->found);
 
-        if (strncmp(e->d_name, kept, strlen(kept)) == 0 ||
+        if ((strncmp(e->d_name, kept, strlen(kept)) == 0 && is_kept(e->d_name)) ||
             (has_logs && strncmp(e->d_name, "raft.", 5) == 0 && db_node_file(e->d_name) &&
              fstatat(dirfd(d), e->d_name, &st, 0) == 0 && S_ISDIR(st.st_mode))) {
             snprintf(all->found + n, sizeof all->found - n, "%s %s/%s",

@@ -5,6 +5,7 @@
  *
  *   purge/NAME       LIFE TXID ORDER             ORDER makes each one differ from the last
  *   purged/NAME/ID   INDEX STATE TEXT            about the order with that index; ID 0 is the archive
+ *   former/HASH/OLD  ORDER                       the name with that hash was renamed or copied from OLD, then at ORDER
  *   purged/log       a number                    only to get an entry into the log
  *
  * The steps run side by side, and each can be repeated:
@@ -67,6 +68,12 @@ void purge_explain(const struct node *n, const char *db, char why[MOMENT_WHY_BYT
 /* Order a purge up to this txid, or with no such database of all its lives, unless such an order has an index above
  * `after`. Returns as registry_propose; FLO_STALE: the database has been created or dropped meanwhile. */
 int purge_order(struct node *n, const char *db, const uint64_t *txid, uint64_t after);
+
+/* Record that db is about to get the content of `former`. Returns as registry_propose. */
+int purge_note_former(struct node *n, const char *db, const char *former);
+
+/* The next former name of db that has not been purged since, or NULL. *at begins as 0. */
+const char *purge_next_former(const struct node *n, const char *db, size_t *at);
 
 /* What a member, or PURGE_ARCHIVE, says of the name's last order. *text is valid until the loop runs again. */
 enum purge_state purge_report(const struct node *n, const char *db, uint32_t id, const char **text);

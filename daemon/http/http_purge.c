@@ -60,7 +60,9 @@ static json_t *purge_json(const struct node *n, const char *db)
 {
     struct purge_point point;
     uint64_t order = purge_find(n, db, &point);
-    json_t *places = json_array();
+    json_t *places = json_array(), *formers = json_array();
+    char exact[DB_EXACT_MAX + 1];
+    const char *former;
     int failed = json_array_append_new(places, place_json(n, db, PURGE_ARCHIVE));
 
     for (unsigned i = 0; i < n->members->n; i++) {
@@ -68,13 +70,17 @@ static json_t *purge_json(const struct node *n, const char *db)
             failed |= json_array_append_new(places, place_json(n, db, n->members->list[i].rec.id));
         }
     }
+    for (size_t at = 0; (former = purge_next_former(n, db, &at)) != nullptr;) {
+        failed |= json_array_append_new(formers, json_string(db_exact(former, exact)));
+    }
     if (failed != 0) {
+        json_decref(formers);
         json_decref(places);
         return nullptr;
     }
-    return json_pack("{s:s, s:b, s:o, s:o, s:o}", "database", db_label(db),
+    return json_pack("{s:s, s:b, s:o, s:o, s:o, s:o}", "database", db_label(db),
                      "exists", catalog_find(n->catalog, db) != nullptr, "order", json_sprintf("%" PRIu64, order),
-                     "txid", json_sprintf("%" PRIu64, point.txid), "places", places);
+                     "txid", json_sprintf("%" PRIu64, point.txid), "places", places, "former_names", formers);
 }
 
 enum MHD_Result http_purge(struct http_request *req, const char *path, const char *name, const char *method)

@@ -248,8 +248,8 @@ static int may_write(struct sql_slot *k)
     }
     if (!k->run.r->may_write) {
         return sql_refuse(k, 403, "role_too_low", "",
-                          "this statement writes, but that token's role may only "
-                          "read; nothing was written");
+                          "this statement writes, but that token or user may only "
+                          "read this database; nothing was written");
     }
     if (k->stream.read_only && is_open(k)) {
         return sql_refuse(k, 400, "read_only", "",

@@ -7,6 +7,7 @@ import dataclasses
 import itertools
 import os
 import shutil
+import subprocess
 import threading
 import types
 
@@ -143,6 +144,18 @@ class TestPurge(PurgeTest):
         self.purge(site, "app")
         self.assertEqual(self.holders(site, word.encode()), [])
         self.assertEqual(backups.words_of(site.sql("app", "SELECT x FROM f('kept')")), ["kept"])
+
+    def test_it_names_a_former_name_and_no_database_that_only_looks_set_aside(self):
+        site = self.site(archives=False)
+        site.make("old", "kept")
+        secret = self.hide(site, "old")[0]
+        subprocess.run([harness.CLI, "run", "--", "mv", "old.db", "app.db"], cwd=site[1].dir, check=True, timeout=60,
+                       env=harness.child_environment())
+        site.create("app.db.kept-1")
+        self.assertIn("renamed or copied from ./old.db", self.purge(site, "app", code=1))
+        self.purge(site, "old")
+        self.purge(site, "app")
+        self.assertEqual(self.holders(site, secret), [])
 
     def test_an_r_tree_forgets_deleted_cells(self):
         site = self.site(archives=False)

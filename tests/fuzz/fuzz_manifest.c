@@ -136,7 +136,7 @@ void peers_ask_leader(struct peers *p, struct peer_request *r, struct wire_msg *
     peers_send(p, 0, m);
 }
 
-void db_perms_dropped(struct node *, const char *, uint64_t)
+void db_perms_dropped(struct node *, const struct db_row *, uint64_t)
 {
 }
 
