@@ -41,7 +41,7 @@ bool perms_read(const char *path, struct perms *p, struct stat *st)
         return false;
     }
     n = getxattr(path, ACL_NAME, &acl, sizeof acl);
-    *p = perms_of_mode(st->st_mode & (n < 0 && errno == ERANGE ? S_IRWXU : ACCESSPERMS), st->st_gid);
+    *p = perms_of_mode(st->st_mode & (n < 0 && errno == ERANGE ? S_IRWXU : 0777), st->st_gid);
     if (n > (ssize_t)sizeof acl.version) {
         p->n = (uint32_t)((size_t)n / sizeof acl.of[0]);
         convert(p->of, acl.of, p->n);
