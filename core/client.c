@@ -25,6 +25,7 @@
 
 static int fail(struct client *c, int rc, const char *what, int err)
 {
+    c->err = err;
     snprintf(c->error, sizeof c->error, "%.80s%s%.40s (in %.100s)", what,
              err != 0 ? ": " : "", err != 0 ? strerror(err) : "", c->dir);
     return rc;

@@ -36,6 +36,7 @@ struct client
                        has done so; as last heard */
     int64_t heard_at; /* uptime_ms(): when it last said anything */
     char error[256];                /* why the last call failed, or "" */
+    int err;                        /* its errno, if it had one */
 };
 
 /* The name of this program; "" if it is not known. */

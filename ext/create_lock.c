@@ -13,6 +13,7 @@
  * lock again. */
 #include "ext/lock_impl.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -84,7 +85,8 @@ int64_t create_deadline(const struct replicated *r)
 
 static int make_code(struct replicated *r, int flo)
 {
-    bool is_refused = flo == FLO_TOOBIG || flo == FLO_VERSION; /* by max-databases, or an older node */
+    /* By max-databases, an older node, or the socket's permissions. */
+    bool is_refused = flo == FLO_TOOBIG || flo == FLO_VERSION || (flo == FLO_IO && r->client.err == EACCES);
     int rc = is_refused ? SQLITE_CANTOPEN : failover_refuse_copy(r, lock_sqlite_code(flo));
 
     lock_attempt_failed(r, rc);
