@@ -365,8 +365,9 @@ static const struct refusal
                               "that token was revoked, like all tokens of that name: make "
                               "one with another name"},
     [ACCESS_TOKEN_EXPOSED] = {MHD_HTTP_UNAUTHORIZED, "token_not_recorded",
-                              "a member was removed, so the cluster accepts only the tokens that it has recorded, and "
-                              "commands on its members: run this on a member, or make a token there"},
+                              "a member was removed or replaced, so the cluster accepts only the tokens that it has "
+                              "recorded, and commands on its members: run this on a member, or make a token there. "
+                              "A removed machine can join again only with an empty directory"},
     [ACCESS_ROLE] = {MHD_HTTP_FORBIDDEN, "role_too_low",
                      "that token's role does not allow this request; "
                      "doc/security.md lists the roles"},

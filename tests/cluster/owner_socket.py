@@ -13,12 +13,13 @@ FILE = "flotilla.id.http"
 nodes = []  # the newest first
 
 
+def requiring_tokens(host, port):
+    return [n for n in nodes if n.http_port == port and host in (n.host, "localhost") and (n.dir / "tls-only").exists()]
+
+
 def at_socket(address, timeout):
     """None if no node that requires tokens listens at that address."""
-    host, port = address
-    for node in nodes:
-        if node.http_port != port or host not in (node.host, "localhost") or not (node.dir / "tls-only").exists():
-            continue
+    for node in requiring_tokens(*address):
         with contextlib.suppress(FileNotFoundError, ConnectionRefusedError), contextlib.ExitStack() as stack:
             directory = os.open(node.dir, os.O_PATH)  # its path may be too long for an address
             stack.callback(os.close, directory)
@@ -32,10 +33,11 @@ def at_socket(address, timeout):
 def connect(address, timeout):
     if s := at_socket(address, timeout):
         return s
-    at_port = socket.create_connection(address, timeout)
-    if s := at_socket(address, timeout):  # it has just started
-        at_port.close()
-    return s or at_port
+    if requiring_tokens(*address):  # a starting node listens on its port first, but answers only when it has its socket
+        with socket.create_connection(address, timeout) as probe:
+            probe.sendall(b"GET /livez HTTP/1.0\r\n\r\n")
+            probe.recv(1)
+    return at_socket(address, timeout) or socket.create_connection(address, timeout)
 
 
 def putheader(self, name, *values, original=http.client.HTTPConnection.putheader):
