@@ -24,6 +24,7 @@ static unsigned handled;   /* messages that reached a double */
 static unsigned ended;     /* turns */
 static volatile uint8_t header_sum; /* so that the header is read */
 static struct db the_db;
+static struct catalog no_databases;
 
 /* ---- Doubles --------------------------------------------------------------------------- */
 
@@ -297,6 +298,7 @@ static void start(struct client *c)
     c->node.loop = &c->loop;
     c->node.settings.max_clients = 4;
     c->node.settings.buffer_size = 2;
+    c->node.catalog = &no_databases;
     c->owner.node = &c->node;
     c->node.sessions = &c->owner;
     REQUIRE(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0,

@@ -189,6 +189,11 @@ int purge_order(struct node *n, const char *db, const uint64_t *txid, uint64_t a
     return FLO_NOTLEADER;
 }
 
+const char *purge_next_former(const struct node *, const char *, size_t *)
+{
+    return nullptr;
+}
+
 enum purge_state purge_report(const struct node *n, const char *db, uint32_t id, const char **text)
 {
     (void)n, (void)db, (void)id;

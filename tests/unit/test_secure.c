@@ -30,6 +30,7 @@
 #include "daemon/raft/tls.h"
 #include "daemon/raft/transport_impl.h"
 #include "trust/issue.h"
+#include "trust/signature.h"
 
 #define LIMIT_MS 10000
 
@@ -182,7 +183,7 @@ static void on_side_closed(void *data)
 
 static void side_end(struct side *s)
 {
-    static const char *const files[] = {BUNDLE_FILE, GUEST_KEY_FILE, GROUP_TOKEN_FILE, TLS_ONLY_FILE};
+    static const char *const files[] = {BUNDLE_FILE, GUEST_KEY_FILE, GROUP_TOKEN_FILE, TLS_ONLY_FILE, NODE_KEY_FILE};
     char path[DIRFILE_PATH_BYTES];
 
     if (s->accepted != NULL) {
