@@ -20,6 +20,7 @@
 #define SOCKET_NAME "flotilla.sock"
 #define BACKOFF_FIRST_MS 5
 #define BACKOFF_MAX_MS 100
+#define SLICE_MS 100
 
 /* ---- Connection -------------------------------------------------------------- */
 
@@ -137,6 +138,7 @@ static int say_hello(struct client *c)
 static void note_features(struct client *c, const char *text)
 {
     c->joins = c->joins || strstr(text, WIRE_JOINS) != NULL;
+    c->has_readers = strstr(text, WIRE_READERS) != NULL;
     c->pipelines = strstr(text, WIRE_PIPELINES) != NULL;
 }
 
@@ -277,6 +279,18 @@ void client_listen(struct client *c)
     }
 }
 
+static int await_answer(struct client *c, uint64_t request, struct wire_msg *answer, int64_t deadline)
+{
+    while (c->is_interrupted != NULL && uptime_ms() + SLICE_MS < deadline) {
+        int rc = client_receive(c, request, answer, uptime_ms() + SLICE_MS);
+
+        if (rc != FLO_TIMEOUT || c->is_interrupted(c->interrupted_arg)) {
+            return rc;
+        }
+    }
+    return client_receive(c, request, answer, deadline);
+}
+
 int client_call(struct client *c, struct wire_msg *m, struct wire_msg *answer,
                 int64_t deadline)
 {
@@ -297,8 +311,7 @@ int client_call(struct client *c, struct wire_msg *m, struct wire_msg *answer,
         least = uptime_ms() + CLIENT_GRACE_MS;
         rc = client_send(c, m);
         if (rc == FLO_OK) {
-            rc = client_receive(c, m->request, answer,
-                                deadline > least ? deadline : least);
+            rc = await_answer(c, m->request, answer, deadline > least ? deadline : least);
             if (rc == FLO_IO && !is_repeatable) {
                 return fail(c, FLO_UNKNOWN, "flotillad ended before it answered: check whether the database is gone", 0);
             }

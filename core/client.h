@@ -31,10 +31,13 @@ struct client
     uint32_t node_id;
     uint64_t max_transaction_bytes; /* 0: no limit known */
     bool joins;       /* it has said that all members read joint entries, which stays so */
+    bool has_readers; /* WIRE_READERS */
     bool pipelines; /* its setting `pipeline`, as last heard */
     bool lame_duck; /* the node said so: it is about to end this connection, or
                        has done so; as last heard */
     int64_t heard_at; /* uptime_ms(): when it last said anything */
+    bool (*is_interrupted)(void *arg); /* ends the wait of client_call as if it had timed out; or NULL */
+    void *interrupted_arg;
     char error[256];                /* why the last call failed, or "" */
     int err;                        /* its errno, if it had one */
 };

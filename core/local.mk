@@ -38,6 +38,7 @@ core_sources = \
     core/posfile.c core/posfile.h \
     core/process_state.c core/process_state.h \
     core/program.c core/program.h \
+    core/read_page.c core/read_page.h \
     core/reserve_mode.c core/reserve_mode.h \
     core/sql_token.c core/sql_token.h \
     core/replica.c core/replica.h core/replica_impl.h \

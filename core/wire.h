@@ -153,7 +153,8 @@ struct wire_blob
  * release's extension does without those that are not named. */
 #define WIRE_FEATURES_TXID 2
 #define WIRE_HOLDERS "holders" /* no daemon before the previous release has it */
-#define WIRE_FEATURES "checkpoint leases " WIRE_HOLDERS
+#define WIRE_READERS "readers" /* it knows READ_FRESH and SEEN */
+#define WIRE_FEATURES "checkpoint leases " WIRE_HOLDERS " " WIRE_READERS
 
 /* In the text of that RESULT: the node's setting `pipeline` is on. When that has changed, the RESULT
  * is sent again, before the client's next request is handled. */
@@ -173,6 +174,17 @@ struct wire_blob
  * applied all that was committed when the question was asked (raft
  * dissertation, section 6.4). Answer: RESULT. */
 #define WIRE_READ(F) F(str, db) F(u32, timeout_ms)
+
+/* As READ, but the node's read lease will do, and is asked for (daemon/db/read_lease.h). FLO_SHUTDOWN: the daemon
+ * does not have the files, so the client asks as a guest. */
+#define WIRE_READ_FRESH(F) WIRE_READ(F)
+
+/* Wait until every fresh read sees this committed transaction. Also from a member or a guest to the leader, since
+ * version 16. Answer: RESULT. A client asks unless the answer to its commit has the text WIRE_IS_SEEN. After
+ * WIRE_SEEN_MS it needs no answer, because no mandate lasts that long. */
+#define WIRE_SEEN(F) F(str, db) F(u64, txid)
+#define WIRE_IS_SEEN "seen"
+#define WIRE_SEEN_MS 1000
 
 /* Was this commit committed? Answer: RESULT: FLO_OK yes, FLO_NOTFOUND
  * certainly not, FLO_UNKNOWN cannot tell yet; or, with txid 0, any more. The text is
@@ -354,6 +366,15 @@ enum wire_keep {
 
 /* As READ_INDEX, with the sender's term after its read began. The answer's index may not be committed yet. */
 #define WIRE_READ_IN_TERM(F) F(u64, term)
+
+/* Read leases (daemon/leader/readers.h), since version 16. ASK_LEASE is answered with READ_LEASE, whose ms count
+ * from when it was sent; 0: the holder is to give its lease back. REACHED has no answer. Nor has UNREAD: this
+ * proposal needs no SEEN, if its node learns of the commit in this term. */
+#define WIRE_ASK_LEASE(F) F(u64, term) F(u64, reached)
+#define WIRE_READ_LEASE(F) F(u64, index) F(u32, ms)
+#define WIRE_REACHED(F) F(u64, index) F(u8, gives_back)
+#define WIRE_UNREAD(F) F(u64, term) F(u64, txid) F(u64, commit_id)
+#define WIRE_READERS_VERSION 16
 
 /* Page-difference resync, asked by the one that needs it. hashes: u64 each, of
  * pages first .. ; n_pages 0 when it has none. Answer: PAGES …, then
@@ -550,6 +571,8 @@ enum wire_relay_step {
     M(CHANGES_ARE, changes_are, 25)           \
     M(REFUSED, refused, 26)                   \
     M(COMMIT_PART, commit_part, 27)           \
+    M(READ_FRESH, read_fresh, 28)             \
+    M(SEEN, seen, 29)                         \
     M(PROGRESS, progress, 32)                 \
     M(PEER_LOCK, peer_lock, 33)               \
     M(PEER_GRANT, peer_grant, 34)             \
@@ -604,6 +627,10 @@ enum wire_relay_step {
     M(PROPOSE_PART, propose_part, 78)         \
     M(ALL_JOIN, all_join, 79)                 \
     M(ABOUT, about, 80)                       \
+    M(ASK_LEASE, ask_lease, 82)               \
+    M(READ_LEASE, read_lease, 83)             \
+    M(REACHED, reached, 84)                   \
+    M(UNREAD, unread, 85)                     \
     M(PROGRESS_LIVES, progress_lives, 81)
 
 enum wire_type {

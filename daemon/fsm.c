@@ -17,6 +17,7 @@
 #include "daemon/config/config.h"
 #include "daemon/db/db.h"
 #include "daemon/db/db_perms.h"
+#include "daemon/db/read_lease.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/history/history.h"
 #include "daemon/leader/leader.h"
@@ -74,6 +75,7 @@ static struct db *apply_record(struct node *n, const void *bytes, size_t len,
     row = catalog_find(n->catalog, rec.db);
     if (row != NULL || rec.kind == RECORD_CREATE) {
         facts->life = row != NULL ? history_life(row) : this_index(n);
+        read_lease_applies(n->read_lease, &rec);
     }
     switch (rec.kind) {
         case RECORD_CREATE:
@@ -561,6 +563,7 @@ static int restore(struct raft_fsm *fsm, struct raft_buffer *buf)
         n->log_format = ENTRY_FORMAT_JOINT;
     }
     n->guard->lineage.n = 0;
+    read_lease_shut(n->read_lease, NULL);
     for (uint32_t i = 0; i < count; i++) {
         if (!restore_database(n, &c, index, count <= CATALOG_FEW)) {
             die("manifest", FLO_CORRUPT);

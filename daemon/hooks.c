@@ -103,6 +103,7 @@ static void changed(struct node *n)
     news = v.id != n->view.id || v.term != n->view.term ||
            v.ready != n->view.ready;
     n->view = v;
+    read_lease_follow(n->read_lease);
     if (news && v.ready) {
         peers_leader_is(n->peers, v.term);
         vouch_to_all(n);
@@ -227,7 +228,13 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
         case MSG_READ_INDEX:
         case MSG_READ_IN_TERM:
         case MSG_NEED:
+        case MSG_ASK_LEASE:
+        case MSG_REACHED:
+        case MSG_SEEN:
             leader_handle(n->leader, from, m);
+            break;
+        case MSG_UNREAD:
+            proposals_hear_unread(n, m);
             break;
         case MSG_CANVASS:
         case MSG_PLEDGE:

@@ -89,6 +89,7 @@ void node_close(struct node *n)
     struct db *next;
 
     n->closing = true;
+    read_lease_close(n->read_lease);
     drops_close(n);
     folders_tick(n);
     consumers_close(n);
@@ -179,7 +180,7 @@ static bool is_busy(struct node *n)
 {
     bool busy = !n->view.ready || raft_last_index(&n->raft) != n->busy_index ||
                 raft_last_applied(&n->raft) != n->busy_index || n->proposals != NULL ||
-                n->n_waiting > 0 || leases_in_use(n) || n->drops != NULL ||
+                n->n_waiting > 0 || n->read_lease->is_wanted || leases_in_use(n) || n->drops != NULL ||
                 n->parcels->list != NULL || history_is_busy(n->history) ||
                 n->peers->n_requests > 0 || n->client_links->n > 0 || n->membership->active ||
                 n->new_files->take != NULL || n->drain->phase != DRAIN_OFF ||
@@ -262,6 +263,7 @@ static void tick(uv_timer_t *timer)
     drops_tick(n);
     folders_tick(n);
     leader_tick(n->leader);
+    read_lease_tick(n->read_lease);
     programs_tick(n);
     reach_tick(&n->leader->reach, n);
     prefer_tick(&n->leader->prefer, n);
@@ -368,6 +370,7 @@ static void before_waiting(void *data)
     struct node *n = data;
 
     early_commit_step(n);
+    read_lease_step(n->read_lease);
     if (n->lack.n_databases == 0 && !n->closing) {
         gate_report(n); /* a new lack does not wait for the tick */
     }
@@ -805,6 +808,7 @@ static int start_all(struct node *n, uv_loop_t *loop, const struct settings *s)
         strcpy(n->transport->hidden, n->hidden_http);
     }
     peers_start(n->peers, n);
+    read_lease_start(n->read_lease, n);
     rc = start_raft(n);
     rc = rc != FLO_OK ? rc : sessions_start(n);
     rc = rc != FLO_OK ? rc : start_sql(n);

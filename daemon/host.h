@@ -24,6 +24,7 @@
 #include "daemon/db/log_tail.h"
 #include "daemon/db/new_files.h"
 #include "daemon/db/parcels.h"
+#include "daemon/db/read_lease.h"
 #include "daemon/db/scrub.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/history/history.h"
@@ -70,6 +71,7 @@ struct host
     struct catalog catalog;
     struct new_files new_files;
     struct gate gate;
+    struct read_lease read_lease;
     struct lack_file lack_file;
     struct log_tail log_tail;
     struct parcels parcels;
@@ -108,6 +110,7 @@ static inline void host_connect(struct host *h)
     h->node.catalog = &h->catalog;
     h->node.new_files = &h->new_files;
     h->node.gate = &h->gate;
+    h->node.read_lease = &h->read_lease;
     h->node.lack_file = &h->lack_file;
     h->node.log_tail = &h->log_tail;
     h->node.parcels = &h->parcels;

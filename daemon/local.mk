@@ -111,6 +111,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/db/local_scan.c daemon/db/local_scan.h \
     daemon/db/new_files.c daemon/db/new_files.h daemon/db/backup.c daemon/db/backup.h \
     daemon/db/catalog.c daemon/db/catalog.h daemon/db/catch_up.c daemon/db/catch_up.h \
+    daemon/db/read_lease.c daemon/db/read_lease.h \
     daemon/db/db_row.c daemon/db/db_sleep.c daemon/db/db_sleep.h \
     daemon/db/outcomes.c daemon/db/outcomes.h daemon/db/traffic.h daemon/db/tree.c daemon/db/tree.h \
     daemon/db/db.c daemon/db/db.h daemon/db/log_reset.c daemon/db/db_ahead.c daemon/db/db_apply.c \
@@ -151,7 +152,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/leader/leader_joint.c \
     daemon/leader/leader_lock.c daemon/leader/leader_need.c daemon/leader/leader_parcel.c \
     daemon/leader/leader_holder.c daemon/leader/leader_propose.c \
-    daemon/leader/leader_read.c \
+    daemon/leader/leader_read.c daemon/leader/readers.c daemon/leader/readers.h \
     daemon/leader/membership.c daemon/leader/membership.h \
     daemon/leader/membership_join.c \
     daemon/leader/membership_check.c daemon/leader/membership_impl.h \

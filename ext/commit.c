@@ -125,6 +125,7 @@ static int count(struct replicated *r, int code)
 {
     r->commit_is_unknown = code == FLOTILLA_SQLITE_UNKNOWN;
     if (code == SQLITE_OK) {
+        r->unseen = r->txn.answer == ANSWER_SEEN ? SEEN : r->txn.answer == ANSWER_NONE ? UNSEEN_BY_GUEST : UNSEEN_BY_DAEMON;
         atomic_store(&r->counters.last_txid, r->commit_txid);
         atomic_fetch_add(&r->counters.commits, 1);
     } else if (r->commit_is_unknown) {
@@ -247,6 +248,7 @@ static int await_answer(struct replicated *r, struct search *s)
         r->txn.request = 0;
         turn_to(r, s, TAKE_OVER);
     } else if (answer.result.code == FLO_OK) {
+        r->txn.answer = strcmp(answer.result.text, WIRE_IS_SEEN) == 0 ? ANSWER_SEEN : ANSWER_COMMITTED;
         return FLO_OK;
     } else {
         s->refusal = (int)answer.result.code;
@@ -444,6 +446,7 @@ static void prepare(struct replicated *r, uint32_t last_frame)
 
     assert(last_frame > t->first || (last_frame == 0 && t->behind != 0));
     t->last_frame = last_frame;
+    t->answer = ANSWER_NONE;
     if (t->commit.state == COMMIT_IDLE) { /* it has no name of its own */
         commit_begin(&t->commit);
     }

@@ -158,18 +158,36 @@ static void make_file(const struct replicated *r)
     }
 }
 
-/* SQLite makes none, and programs count on being told. */
-static bool has_folder(struct replicated *r)
+static bool folder_exists(const struct replicated *r)
 {
     char *folder = sqlite3_mprintf("%.*s/", (int)(strrchr(r->path, '/') - r->path), r->path);
     bool is_there = folder == NULL || exists(folder);
+
+    sqlite3_free(folder);
+    return is_there;
+}
+
+/* SQLite makes none, and programs count on being told. */
+static bool has_folder(struct replicated *r)
+{
+    bool is_there = folder_exists(r);
 
     if (!is_there) {
         replicated_error(r, SQLITE_CANTOPEN, "its folder does not exist: create the folder first, "
                          "or use 'flotilla create'");
     }
-    sqlite3_free(folder);
     return is_there;
+}
+
+/* That there is no such database is a read, too. */
+int create_await_name(struct replicated *r)
+{
+    bool may_create = (r->open_flags & SQLITE_OPEN_CREATE) != 0;
+
+    if (!exists(r->path) && !(may_create && folder_exists(r))) {
+        (void)lock_confirm_read(r); /* it has explained a failure, and the answer is the same */
+    }
+    return may_create || exists(r->path) ? SQLITE_OK : SQLITE_CANTOPEN;
 }
 
 /* A file that the cluster has, and that is missing here, is on its way. */

@@ -56,11 +56,11 @@ struct failover *failover_of(struct replicated *r)
 }
 
 /* Reads files: with a daemon there, the first answer will do. */
-bool failover_possible(struct replicated *r)
+bool failover_has_members(struct replicated *r)
 {
     struct failover *s = failover_of(r);
 
-    if (s == NULL || r->readonly) {
+    if (s == NULL) {
         return false;
     }
     if (r->client.frames.fd < 0 || !s->looked) {
@@ -68,6 +68,11 @@ bool failover_possible(struct replicated *r)
         s->possible = leader_link_members(&s->link) == FLO_OK;
     }
     return s->possible;
+}
+
+bool failover_possible(struct replicated *r)
+{
+    return !r->readonly && failover_has_members(r);
 }
 
 bool failover_was_denied(const struct replicated *r)
@@ -678,10 +683,29 @@ static int confirm_empty(struct replicated *r, struct failover *s, int64_t deadl
     return reached > 0 ? FLO_DESYNCED : rc;
 }
 
+/* This leaves the files alone: they may be another guest's, or not writable. *needed is kept between calls.
+ * A cluster's only member has published every commit that has returned since its machine started. */
+static bool has_all_commits(struct replicated *r, struct failover *s, uint64_t *needed, int64_t deadline)
+{
+    struct position p;
+
+    if (*needed == 0 && read_position(r, &p)) {
+        if (s->link.n_members == 1 && s->link.members[0].id == s->link.self.node) {
+            return true;
+        }
+        note_life(r, &s->link);
+        if (find_leader(s, deadline) == FLO_OK) {
+            (void)leader_link_read(&s->link, r->db, p.txid, deadline, skip_entry, NULL, needed); /* sets it or not */
+        }
+    }
+    return *needed != 0 && read_position(r, &p) && p.txid >= *needed;
+}
+
 int failover_read(struct replicated *r, uint64_t txid, int64_t deadline)
 {
     struct failover *s = failover_of(r);
     bool lacks_pages = txid > 0; /* if there is no replica here */
+    uint64_t needed = 0;
     int rc;
 
     if (s == NULL) {
@@ -690,6 +714,12 @@ int failover_read(struct replicated *r, uint64_t txid, int64_t deadline)
     for (;;) {
         bool is_empty = create_is_empty(r) && !create_has_content(r->path);
 
+        if (txid == 0 && has_all_commits(r, s, &needed, deadline)) {
+            return FLO_OK;
+        }
+        if (txid == 0 && (daemon_is_back(r) || lock_busy_timeout(r) < 0)) {
+            return FLO_BUSY;
+        }
         rc = is_empty ? FLO_NOTFOUND : find_leader_and_open(r, s, deadline);
         if (rc == FLO_OK) {
             rc = read_and_level(r, s, txid, deadline);
@@ -706,6 +736,15 @@ int failover_read(struct replicated *r, uint64_t txid, int64_t deadline)
         }
         sleep_ms(FAILOVER_AGAIN_MS);
     }
+}
+
+/* A leader of the previous release grants no leases. */
+int failover_seen(struct replicated *r, struct wire_msg *m, int64_t deadline)
+{
+    struct failover *s = failover_of(r);
+    int rc = s != NULL ? find_leader(s, deadline) : FLO_NOMEM;
+
+    return rc == FLO_OK && s->link.frames.version >= WIRE_READERS_VERSION ? leader_link_ask(&s->link, m, deadline) : rc;
 }
 
 int failover_outcome(struct replicated *r, uint64_t txid, uint64_t commit_id,

@@ -44,6 +44,9 @@ struct failover;
 /* Is there anybody else to go to? Reads the directory's member list. */
 bool failover_possible(struct replicated *r);
 
+/* The same for a connection that need not write. */
+bool failover_has_members(struct replicated *r);
+
 /* Did the leader refuse the last lock because this node's daemon has the files? Either that daemon has just
  * returned, or these are copies. */
 bool failover_was_denied(const struct replicated *r);
@@ -99,6 +102,9 @@ void failover_end(struct replicated *r);
 /* Bring the replica to txid; 0: to all that is committed now, confirmed by a
  * majority. FLO_BUSY before the deadline: the daemon is back, and to be asked. */
 int failover_read(struct replicated *r, uint64_t txid, int64_t deadline);
+
+/* Ask the leader with this SEEN, once. */
+int failover_seen(struct replicated *r, struct wire_msg *m, int64_t deadline);
 
 /* Was it committed? FLO_OK, FLO_NOTFOUND: certainly not, FLO_UNKNOWN. text: as a daemon's would be. */
 int failover_outcome(struct replicated *r, uint64_t txid, uint64_t commit_id,

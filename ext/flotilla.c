@@ -30,7 +30,6 @@ static int connection_opened(sqlite3 *db, char **error,
     vtabs_register(db);
     if (replicated_is_main(db)) {
         sqlite3_busy_timeout(db, BUSY_TIMEOUT_MS);
-        lock_read_schema(replicated_of(db), db);
     }
     return SQLITE_OK;
 }

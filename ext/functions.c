@@ -250,7 +250,7 @@ static int find_status_row(struct replicated *r, wire_str cells[STATUS_COLUMNS])
 
 /* The position file may also have the next position, or lack the last, so a slot counts only if it describes
  * the published WAL. An empty WAL that SQLite has recovered has no salts to compare. */
-static bool read_position(struct replicated *r, struct position *out)
+bool read_position(struct replicated *r, struct position *out)
 {
     char path[DB_PATH_BYTES];
 
@@ -275,15 +275,11 @@ static bool read_position(struct replicated *r, struct position *out)
     return false;
 }
 
-/* SQLite maps the wal-index when it reads the schema. A statement that is only prepared keeps no snapshot.
- * If this fails, the index stays unmapped and the daemon is asked. */
+/* SQLite maps the wal-index when it reads the schema. If that fails, the daemon is asked. */
 static void map_index(sqlite3_context *ctx, const struct replicated *r)
 {
-    sqlite3_stmt *s = NULL;
-
-    if (r->index.shared == NULL && !r->linearizable) {
-        (void)sqlite3_prepare_v2(sqlite3_context_db_handle(ctx), "SELECT 1 FROM sqlite_schema", -1, &s, NULL);
-        (void)sqlite3_finalize(s);
+    if (r->index.shared == NULL) {
+        lock_read_schema(sqlite3_context_db_handle(ctx));
     }
 }
 
@@ -554,6 +550,7 @@ static void committed_function(sqlite3_context *ctx, int n, sqlite3_value **v)
         code = call_result(ctx, r, &m, CALL_MS, text);
         if (code == FLO_OK) {
             wait_until_here(r, m.outcome.txid, 0);
+            fresh_await(r, m.outcome.txid, true);
         } else if (code == FLO_NOTFOUND && !is_token_of(db, r, m.outcome.commit_id, text)) {
             code = FLO_UNKNOWN;
         }

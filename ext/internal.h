@@ -20,6 +20,7 @@
  *   last_commit.c each connection's last attempt to commit
  *   lock.c        how it gets the cluster's write lock, with lock_attempt.c
  *                 (waiting), lock_read.c (reads), lock_ahead.c and lock_reserve.c (both)
+ *   fresh.c       the read lease, and a COMMIT's wait for other nodes' readers
  *   checkpoint.c  checkpoints that the application asks for; fold.c: that of a close
  *   index.c       the wal-index as SQLite sees it
  *   sqlite_private.c   what a connection does not tell: its timeout, its busy handler
@@ -52,6 +53,7 @@
 #define FLOTILLA_EXT_INTERNAL_H
 
 #include "core/forecast.h"
+#include "core/read_page.h"
 #include "core/reserve_mode.h"
 #include "ext/host_sqlite.h"
 
@@ -168,7 +170,7 @@ struct replicated
     uint64_t fence_serial; /* counts how often it was opened */
     bool readonly;
 
-    bool linearizable;
+    enum read_level level;
     enum pipeline pipeline;
     enum reserve_mode reserve;
     int64_t reserve_until; /* then the node's setting is read again; INT64_MAX: the connection has its own */
@@ -183,7 +185,10 @@ struct replicated
     bool mark_is_busy;       /* that of the newest read mark was not to be had: make another */
     uint8_t read_index[INDEX_HEADER]; /* header when the read lock was taken */
     bool snapshot_is_lost;   /* it has pending transactions that were not committed */
-    bool is_unconfirmed;     /* reads are linearizable, but this snapshot is not: see lock_read.c */
+    struct read_view reads;
+    uint64_t read_slot;      /* as the last read found it */
+    bool has_begun_read;     /* ever */
+    enum { CONFIRMED, ONLY_FOR_OUR_TABLES, ONLY_FOR_SCHEMA } snapshot; /* see lock_read.c */
     bool skip_confirm;       /* SQLite is retrying: see lock_read.c */
     int64_t skip_until; /* boot_ms() */
     int64_t files_until;     /* so long they are taken to be still there */
@@ -223,6 +228,7 @@ struct replicated
     uint64_t commit_txid; /* last commit attempt; 0: none */
     uint64_t commit_id;
     bool commit_is_unknown;
+    enum { SEEN, UNSEEN_BY_DAEMON, UNSEEN_BY_GUEST } unseen; /* its COMMIT has yet to wait for readers; who decided it */
     uint32_t ended_lease; /* a commit under this program's lease was refused; or 0 */
     struct counters counters;
     char error[256]; /* under registry_enter() */
@@ -348,6 +354,10 @@ int options_of_uri(struct replicated *r, const char *path);
  * there, and *out is one to read nothing from. */
 int create_open(const char *path, int flags, int *out_flags, sqlite3_file **out,
                 bool *absent);
+
+/* Before that file is opened: wait for one that another node may just have made. SQLITE_CANTOPEN: there is none,
+ * and the connection may not make it. */
+int create_await_name(struct replicated *r);
 
 /* Take the file of a database that was absent, if it has something now. If there is none, it is
  * made, or waited for. SQLITE_CANTOPEN: it is missing on this node only. */
@@ -638,10 +648,8 @@ int lock_check_snapshot(struct replicated *r);
  * pause is to be skipped. */
 bool lock_skip_pause(void);
 
-/* If reads are linearizable: have the connection know the schema. It needs that for any statement,
- * also for one that asks our tables why nothing can be read; and will read it anew, confirmed, if
- * it has changed. */
-void lock_read_schema(const struct replicated *r, sqlite3 *db);
+/* Have the connection read its schema, unconfirmed. It reads that anew if it has changed. */
+void lock_read_schema(sqlite3 *db);
 
 /* The connection reads no more: what was kept for it goes back. */
 void lock_reserve_end(struct replicated *r);
@@ -662,6 +670,21 @@ bool lock_skip_sleep(void);
 
 /* What an error code of the daemon means for SQLite before a commit. */
 int lock_sqlite_code(int flo);
+
+/* ---- fresh.c --------------------------------------------------------------------- */
+
+/* The connection's, or the node's as of the last read. */
+enum read_level fresh_level(const struct replicated *r);
+
+/* A read begins. True: it is fresh without asking. */
+bool fresh_is_known(struct replicated *r);
+
+/* Wait until every fresh read sees this committed transaction; or the connection's last one, if that is needed. */
+void fresh_await(struct replicated *r, uint64_t txid, bool asks_daemon);
+void fresh_await_own(struct replicated *r);
+
+/* SQLITE_FCNTL_COMMIT_PHASETWO: wait so, once the connection has no write lock left. */
+void fresh_end_commit(struct replicated *r);
 
 /* ---- fork.c ---------------------------------------------------------------------- */
 
@@ -715,6 +738,9 @@ const void *vtab_planned(void);
 /* Until this node's replica has that transaction of so many bytes, for a moment at most if
  * they are few: who is told that it is committed may read it at once. */
 void wait_until_here(struct replicated *r, uint64_t txid, uint64_t bytes);
+
+/* The replica's position, as its files tell it. False: they do not. */
+bool read_position(struct replicated *r, struct position *out);
 
 /* Columns of the daemon's tables. */
 #define STATUS_COLUMNS 12

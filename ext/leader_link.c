@@ -414,6 +414,14 @@ int leader_link_propose_part(struct leader_link *g, const struct leader_grant *g
     return await_verdict(g, send_request(g, &m), deadline, &txid);
 }
 
+int leader_link_ask(struct leader_link *g, struct wire_msg *m, int64_t deadline)
+{
+    struct call c = {0};
+    int rc = call(g, m, &c, deadline);
+
+    return rc != FLO_OK || is_result(&c, FLO_OK) ? rc : refused(g, &c.answer);
+}
+
 int leader_link_outcome(struct leader_link *g, const char *db, uint64_t txid, uint64_t commit_id,
                         int64_t deadline)
 {
@@ -423,11 +431,10 @@ int leader_link_outcome(struct leader_link *g, const char *db, uint64_t txid, ui
     m.outcome.txid = txid;
     m.outcome.commit_id = commit_id;
     for (;;) {
-        struct call c = {0};
         int64_t left;
 
-        if (leader_link_connect(g, deadline) == FLO_OK && call(g, &m, &c, deadline) == FLO_OK) {
-            int rc = is_result(&c, FLO_OK) ? FLO_OK : refused(g, &c.answer);
+        if (leader_link_connect(g, deadline) == FLO_OK) {
+            int rc = leader_link_ask(g, &m, deadline);
 
             if (rc == FLO_OK || rc == FLO_NOTFOUND) {
                 return rc;

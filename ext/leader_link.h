@@ -192,6 +192,9 @@ int leader_link_propose_part(struct leader_link *g, const struct leader_grant *g
 /* Give the lock back. No answer; nothing happens on a lost link. */
 void leader_link_release(struct leader_link *g, const struct leader_grant *grant);
 
+/* Send a request on the open link, and return the code of its RESULT. */
+int leader_link_ask(struct leader_link *g, struct wire_msg *m, int64_t deadline);
+
 /* Was it committed? Connects if need be and asks every 20 ms until there is an
  * answer: FLO_OK, FLO_NOTFOUND (certainly not); FLO_UNKNOWN at the deadline, or
  * when it is too long ago for the leader to know. */

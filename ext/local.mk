@@ -12,7 +12,7 @@ extension_sources = \
     ext/create.c ext/create_adopt.c ext/create_lock.c ext/create_pages.c ext/create_wal.c \
     ext/flotilla.c ext/internal.h \
     ext/fork.c ext/host_sqlite.c ext/host_sqlite.h \
-    ext/functions.c ext/changes.c \
+    ext/fresh.c ext/functions.c ext/changes.c \
     ext/leader_link.c ext/leader_link.h ext/leader_link_connect.c ext/leader_link_impl.h \
     ext/index.c ext/index.h ext/group_commit.c ext/last_commit.c ext/rerun.c ext/statement.c \
     ext/file_mutex.c ext/join.c \

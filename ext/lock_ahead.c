@@ -61,10 +61,11 @@ static bool must_wait_unread(struct replicated *r)
  * commits by itself and returns no rows is no read. */
 static int confirm_ahead(struct replicated *r)
 {
-    sqlite3_stmt *s = r->linearizable && sqlite3_get_autocommit(*r->pdb) ? group_running(*r->pdb) : NULL;
+    bool is_linearizable = r->level == READ_LINEARIZABLE;
+    sqlite3_stmt *s = is_linearizable && sqlite3_get_autocommit(*r->pdb) ? group_running(*r->pdb) : NULL;
     bool only_writes = sqlite3_sql(s) != NULL && sql_changes_rows(sqlite3_sql(s)) && sqlite3_column_count(s) == 0;
 
-    return r->linearizable && !only_writes ? lock_confirm_read(r) : SQLITE_OK;
+    return is_linearizable && !only_writes ? lock_confirm_read(r) : SQLITE_OK;
 }
 
 bool lock_ahead(struct replicated *r)

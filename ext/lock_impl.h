@@ -4,7 +4,7 @@
  *   lock_ahead.c     holding it before SQLite asks
  *   lock_attempt.c   how long an attempt may wait, and who does the waiting
  *   lock_files.c     whether the files that are open are the replica's
- *   lock_read.c      read locks, linearizable reads, the wal-index header
+ *   lock_read.c      read locks, confirmed reads, the wal-index header
  *   lock_request.c   asking the daemon or the leader for it
  *   lock_reserve.c   the lock of a transaction that reads first
  *   statement.c      what the running statement is going to do */
@@ -142,6 +142,9 @@ bool lock_sees_all(struct replicated *r);
 bool lock_snapshot_is_stale(const struct replicated *r);
 
 /* ---- statement.c ---- */
+
+/* One of the statements that run, or NULL. */
+sqlite3_stmt *statement_running(sqlite3 *db);
 
 /* A read begins. Returns its statement if that follows a plain BEGIN, and this mode applies; else NULL. */
 sqlite3_stmt *statement_after_begin(struct replicated *r, enum reserve_mode mode);

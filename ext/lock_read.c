@@ -1,9 +1,8 @@
-/* Read locks: which snapshot the connection reads, and, where reads are to be
- * linearizable, that it is new enough.
+/* Read locks: which snapshot the connection reads, and that it is new enough.
  *
  * The real lock is taken on the wal-index, as without us, with what is committed shown
- * there (index.h). Before it, a linearizable connection sends READ: what is committed
- * anywhere is applied here when it is answered. The wal-index header is kept as it was
+ * there (index.h). Before it, a read that is linearizable, or fresh but without a lease (fresh.c), is
+ * confirmed: what is committed anywhere is applied here when the daemon answers. The wal-index header is kept as it was
  * when the lock was taken, so that lock.c can tell whether a grant finds the snapshot stale.
  *
  * SKIPPED DDL. If the schema that it knows leaves nothing to create or drop, SQLite takes no write lock,
@@ -12,10 +11,12 @@
  * OUR OWN TABLES. SQLite takes a snapshot even for flotilla_status, which must answer when nothing can be
  * confirmed. Outside a transaction such a statement goes on without, but any other that begins before
  * it ends would share its snapshot. So the page cache is emptied, and no page is read meanwhile.
+ * Such a statement needs the schema, so a connection's first read may go on unconfirmed for that alone. SQLite
+ * checks the schema in every statement's own snapshot, and before it says "no such table".
  *
  * REPLACED FILES. When a replica is made anew while connections have it open, they
  * keep the old files (core/replica_make.c), in which nothing ever happens again. They
- * are told to open the database again: a linearizable read and a write always, another
+ * are told to open the database again: a confirmed read and a write always, another
  * read within FILES_EVERY_MS, because a stat() for each would be felt.
  *
  * Failure modes: the leader does not confirm in time, or the daemon is gone:
@@ -26,11 +27,14 @@
 #include <string.h>
 
 #include "core/error.h"
+#include "core/home_record.h"
 #include "core/posfile.h"
 #include "core/wal.h"
+#include "ext/vdbe.h"
 
 #define READ_TIMEOUT_MS 5000  /* for READ when the busy timeout is 0 */
 #define SHORT_TIMEOUT_MS 250  /* for READ, where the statement can do without */
+#define AGAIN_MS 5
 #define FILES_EVERY_MS 100    /* between two looks whether they are still there */
 
 bool lock_snapshot_is_stale(const struct replicated *r)
@@ -57,32 +61,65 @@ static int check_files_at_times(struct replicated *r)
     return rc;
 }
 
-/* By the daemon, or in its place; by whichever there is in the end. */
-static int confirm(struct replicated *r, int64_t deadline)
+static bool is_interrupted(void *r)
+{
+    return lock_busy_timeout(r) < 0;
+}
+
+/* why: the daemon's words, if it has any. */
+static int ask_daemon(struct replicated *r, bool by_lease, int64_t deadline, wire_str why)
 {
     struct wire_msg m = {.type = MSG_READ}, answer;
-    int64_t left = deadline - uptime_ms();
     int rc;
 
     snprintf(m.read.db, sizeof m.read.db, "%s", r->db);
-    do {
+    r->client.once = true;
+    r->client.is_interrupted = is_interrupted;
+    r->client.interrupted_arg = r;
+    rc = client_connect(&r->client, deadline);
+    if (rc == FLO_OK) {
+        int64_t left = deadline - uptime_ms();
+
+        m.type = by_lease && r->client.has_readers ? MSG_READ_FRESH : MSG_READ;
         m.read.timeout_ms = left > 0 ? (uint32_t)left : 0;
-        r->client.once = failover_possible(r);
         rc = client_call(&r->client, &m, &answer, deadline + ANSWER_SLACK_MS);
-        if (rc == FLO_OK) {
-            rc = answer.type == MSG_RESULT ? (int)answer.result.code
-                                           : FLO_PROTOCOL;
-        }
-        if ((rc != FLO_IO && rc != FLO_SHUTDOWN) || !r->client.once) {
+    }
+    r->client.is_interrupted = NULL;
+    if (rc != FLO_OK) {
+        snprintf(why, sizeof(wire_str), "%s", r->client.error);
+        return rc;
+    }
+    if (answer.type != MSG_RESULT) {
+        return FLO_PROTOCOL;
+    }
+    memcpy(why, answer.result.text, sizeof(wire_str));
+    return (int)answer.result.code;
+}
+
+/* By the daemon, or in its place; by whichever there is in the end. A copy of a node's directory has no cluster
+ * that it could be behind. */
+static int confirm(struct replicated *r, bool by_lease, int64_t deadline, wire_str why)
+{
+    for (;;) {
+        int rc = ask_daemon(r, by_lease, deadline, why);
+
+        if (rc != FLO_IO && rc != FLO_SHUTDOWN) {
             return rc;
         }
-        if (r->write >= WRITE_CLUSTER) { /* the replica cannot move: see lock_sees_all */
+        if (by_lease && rc == FLO_IO && home_is_copy(r->dir)) {
             return FLO_OK;
         }
-        rc = failover_read(r, 0, deadline);
-        left = deadline - uptime_ms();
-    } while (rc == FLO_BUSY && left > 0);
-    return rc;
+        if (failover_has_members(r)) { /* with the write lock, the replica cannot move: see lock_sees_all */
+            if (rc == FLO_IO) {
+                snprintf(why, sizeof(wire_str), "flotillad does not answer, and no majority of the nodes has stood in");
+            }
+            rc = r->write >= WRITE_CLUSTER ? FLO_OK : failover_read(r, 0, deadline);
+        }
+        if ((rc != FLO_BUSY && rc != FLO_IO && rc != FLO_SHUTDOWN) || uptime_ms() >= deadline || is_interrupted(r)) {
+            return rc;
+        }
+        sleep_ms(AGAIN_MS);
+    }
 }
 
 /* After a power loss a new replica may have no position, but it has synced which CREATE it is from. */
@@ -95,19 +132,22 @@ static bool is_replica(const struct replicated *r)
 }
 
 /* The cluster need not know a database that nobody has written to, or that is not adopted yet. */
-static int confirm_within(struct replicated *r, int ms)
+static int confirm_within(struct replicated *r, bool by_lease, int ms, wire_str why)
 {
     int rc;
 
+    if (r->in_failover) {
+        return FLO_OK;
+    }
     sqlite3_mutex_enter(r->mutex);
-    rc = confirm(r, uptime_ms() + ms);
+    rc = confirm(r, by_lease, uptime_ms() + (ms > 0 ? ms : READ_TIMEOUT_MS), why);
     sqlite3_mutex_leave(r->mutex);
     return rc == FLO_NOTFOUND && (create_is_empty(r) || !is_replica(r)) ? FLO_OK : rc;
 }
 
 int lock_sync(struct replicated *r, int ms)
 {
-    return r->in_failover ? FLO_OK : confirm_within(r, ms > 0 ? ms : READ_TIMEOUT_MS);
+    return confirm_within(r, false, ms, (wire_str){""});
 }
 
 /* Without its daemon, a transaction does not know whether it still has the write lock. */
@@ -122,26 +162,39 @@ bool lock_sees_all(struct replicated *r)
     return r->wal != NULL || !r->locked; /* an empty database has no WAL */
 }
 
+static sqlite3_stmt *running(const struct replicated *r)
+{
+    return r->pdb != NULL && *r->pdb != NULL ? statement_running(*r->pdb) : NULL;
+}
+
 /* SQLite would repeat SQLITE_BUSY, a hundred times for a read lock, and wait anew each time; so
  * a failure is SQLITE_LOCKED. */
 static int confirm_in_time(struct replicated *r)
 {
-    int ms = lock_busy_timeout(r);
-    int rc;
+    enum read_level level = fresh_level(r);
+    int ms = lock_busy_timeout(r), rc;
+    wire_str why = "";
 
-    if (ms < 0) {
-        return SQLITE_INTERRUPT;
+    rc = ms >= 0 ? confirm_within(r, level == READ_FRESH, ms, why) : FLO_BUSY;
+    if (rc == FLO_OK || is_interrupted(r)) {
+        return rc == FLO_OK ? SQLITE_OK : SQLITE_INTERRUPT;
     }
-    rc = lock_sync(r, ms);
     if (rc == FLO_NOTFOUND) {
         replicated_error(r, SQLITE_CANTOPEN, "the database was dropped: open it again once this node's "
                          "daemon has caught up");
-    } else if (rc != FLO_OK) {
-        replicated_error(r, SQLITE_BUSY, "%s could not be confirmed: %s",
-                         r->linearizable ? "a linearizable read" : "that there is nothing to drop", flo_strerror(rc));
+    } else if (level == READ_LOCAL) {
+        replicated_error(r, SQLITE_BUSY, "that there is nothing to drop could not be confirmed: %.150s", why);
+    } else {
+        replicated_error(r, SQLITE_BUSY, "a %s read could not be confirmed: %.110s. See 'flotilla status'. "
+                         "PRAGMA flotilla_read=local reads what this node has, which may be old", read_level_name(level),
+                         why[0] != '\0' ? why : flo_strerror(rc));
     }
     rc = lock_sqlite_code(rc);
-    return (rc & 0xff) == SQLITE_BUSY ? SQLITE_LOCKED : rc;
+    rc = (rc & 0xff) == SQLITE_BUSY ? SQLITE_LOCKED : rc;
+    if (rc == SQLITE_LOCKED && running(r) != NULL && group_running(*r->pdb) != NULL) {
+        vdbe_set_message(running(r), rc, r->error);
+    }
+    return rc;
 }
 
 /* A listing locks the caches of all attached databases, and may let go of this one's for that: if it is
@@ -170,7 +223,7 @@ static int confirm_schema(struct replicated *r)
     enum skipped_ddl skipped = skipped_ddl(r);
 
     if (skipped == SKIPS_CREATE) {
-        (void)confirm_within(r, SHORT_TIMEOUT_MS);
+        (void)lock_sync(r, SHORT_TIMEOUT_MS);
     }
     return skipped == SKIPS_DROP ? confirm_in_time(r) : SQLITE_OK;
 }
@@ -178,40 +231,74 @@ static int confirm_schema(struct replicated *r)
 /* Of the thread, not of the file: others that share its cache go on confirming their reads. */
 static thread_local bool reads_schema;
 
-int lock_confirm_read(struct replicated *r)
+static bool must_confirm(struct replicated *r)
 {
-    r->is_unconfirmed = false;
-    if (reads_schema) {
-        return SQLITE_OK;
+    if (reads_schema || (r->level != READ_LOCAL && r->level != READ_LINEARIZABLE && fresh_is_known(r))) {
+        return false;
     }
-    if (!r->linearizable) {
+    return fresh_level(r) != READ_LOCAL || skipped_ddl(r) != SKIPS_NOTHING;
+}
+
+static int confirm_read(struct replicated *r)
+{
+    bool may_load_schema = !r->has_begun_read && r->pdb != NULL && *r->pdb != NULL && running(r) == NULL;
+
+    r->snapshot = CONFIRMED;
+    r->has_begun_read = r->pdb != NULL;
+    if (fresh_level(r) == READ_LOCAL) {
         return confirm_schema(r);
     }
-    if (!asks_us_only(r)) {
+    if (!may_load_schema && !asks_us_only(r)) {
         return confirm_in_time(r);
     }
-    r->is_unconfirmed = confirm_within(r, SHORT_TIMEOUT_MS) != FLO_OK;
-    return r->is_unconfirmed ? sqlite3_db_release_memory(*r->pdb) : SQLITE_OK;
+    if (confirm_within(r, fresh_level(r) == READ_FRESH, SHORT_TIMEOUT_MS, (wire_str){""}) == FLO_OK) {
+        return SQLITE_OK;
+    }
+    r->snapshot = may_load_schema ? ONLY_FOR_SCHEMA : ONLY_FOR_OUR_TABLES;
+    return may_load_schema && r->joined == NULL ? SQLITE_OK : sqlite3_db_release_memory(*r->pdb);
+}
+
+int lock_confirm_read(struct replicated *r)
+{
+    r->snapshot = CONFIRMED;
+    return must_confirm(r) ? confirm_read(r) : SQLITE_OK;
+}
+
+/* The first read was a backup's, which runs no statement. It may try again after SQLITE_BUSY. */
+static int confirm_late(struct replicated *r)
+{
+    int rc = confirm_in_time(r);
+
+    if (rc == SQLITE_OK && (r->wal == NULL || !index_is_published(&r->index, r->read_index))) {
+        return SQLITE_BUSY;
+    }
+    r->snapshot = rc == SQLITE_OK ? CONFIRMED : r->snapshot;
+    return rc;
 }
 
 /* SQLite reads page 1 before it counts the transaction as open. */
 int lock_check_snapshot(struct replicated *r)
 {
-    if (!r->is_unconfirmed || r->write != WRITE_NONE || lock_retried_by_sqlite(r)) {
+    if (r->snapshot == CONFIRMED || r->write != WRITE_NONE || lock_retried_by_sqlite(r)) {
         return lock_ahead_read(r);
     }
-    replicated_error(r, SQLITE_LOCKED, "a linearizable read could not be confirmed: finish the open "
-                     "statement on Flotilla's table, and try again");
+    if (r->snapshot == ONLY_FOR_SCHEMA) {
+        return running(r) != NULL ? SQLITE_OK : confirm_late(r);
+    }
+    replicated_error(r, SQLITE_LOCKED, "a %s read could not be confirmed: finish the open "
+                     "statement on Flotilla's table, and try again", read_level_name(fresh_level(r)));
     return SQLITE_LOCKED;
 }
 
-void lock_read_schema(const struct replicated *r, sqlite3 *db)
+/* A statement that is only prepared keeps no snapshot. */
+void lock_read_schema(sqlite3 *db)
 {
-    if (r->linearizable && sqlite3_get_autocommit(db)) {
-        reads_schema = true;
-        (void)sqlite3_exec(db, "SELECT 1 FROM sqlite_schema LIMIT 1", NULL, NULL, NULL);
-        reads_schema = false;
-    }
+    sqlite3_stmt *s = NULL;
+
+    reads_schema = true;
+    (void)sqlite3_prepare_v2(db, "SELECT 1 FROM sqlite_schema", -1, &s, NULL);
+    (void)sqlite3_finalize(s);
+    reads_schema = false;
 }
 
 /* Before a read transaction's lock. When the replica moved while we waited,
@@ -227,7 +314,7 @@ static int confirm_before_lock(struct replicated *r)
         return SQLITE_OK;
     }
     index_copy(&r->index, before);
-    rc = lock_confirm_read(r);
+    rc = confirm_read(r);
     if (rc != SQLITE_OK) {
         return rc;
     }
@@ -298,13 +385,14 @@ int lock_read(struct replicated *r, int offset, int flags)
         return has_good_mark(r) ? SQLITE_BUSY : r->under->xShmLock(r->file, offset, 1, flags);
     }
     begins = r->read_locks == 0 && r->write == WRITE_NONE;
-    asks = begins && r->reservation.state != RESERVATION_IMMEDIATE &&
-           (r->linearizable || skipped_ddl(r) != SKIPS_NOTHING);
+    asks = begins && r->reservation.state != RESERVATION_IMMEDIATE && must_confirm(r);
     if (asks) {
         rc = r->ahead_rc == SQLITE_LOCKED ? r->ahead_rc : confirm_before_lock(r); /* lock_ahead has tried */
         rc = rc == SQLITE_OK ? lock_check_files(r) : rc;
     } else if (r->read_locks == 0) {
-        r->skip_confirm = r->is_unconfirmed = false;
+        r->skip_confirm = false;
+        r->snapshot = CONFIRMED;
+        r->has_begun_read = true;
         rc = begins ? check_files_at_times(r) : SQLITE_OK;
     }
     if (rc == SQLITE_OK) {

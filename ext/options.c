@@ -30,20 +30,16 @@ static int take_number(const char *name, const char *value, int most, int *n,
     return SQLITE_OK;
 }
 
-static int take_read_level(struct replicated *r, const char *value,
-                           char **error)
+static int option_read(struct replicated *r, const char *value, char **text)
 {
-    bool linearizable = sqlite3_stricmp(value, "linearizable") == 0;
-
-    if (!linearizable && sqlite3_stricmp(value, "local") != 0) {
-        *error = sqlite3_mprintf("flotilla_read must be \"local\" or \"linearizable\", not \"%s\"",
-                                 value);
+    if (value != NULL && !read_level_parse(value, &r->level)) {
+        *text = sqlite3_mprintf("flotilla_read must be \"fresh\", \"local\" or \"linearizable\", not \"%s\"", value);
         return SQLITE_ERROR;
     }
-    r->linearizable = linearizable;
-    if (linearizable && r->pdb != NULL) {
-        lock_read_schema(r, *r->pdb);
+    if (r->level == READ_AS_NODE) {
+        read_view_update(&r->reads, r->dir, r->db, true);
     }
+    *text = sqlite3_mprintf("%s", read_level_name(fresh_level(r)));
     return SQLITE_OK;
 }
 
@@ -151,11 +147,7 @@ static int option(struct replicated *r, const char *name, const char *value,
 
     *text = NULL;
     if (sqlite3_stricmp(name, "flotilla_read") == 0) {
-        rc = value != NULL ? take_read_level(r, value, text) : SQLITE_OK;
-        if (rc == SQLITE_OK) {
-            *text = sqlite3_mprintf("%s", r->linearizable ? "linearizable"
-                                                          : "local");
-        }
+        rc = option_read(r, value, text);
     } else if (sqlite3_stricmp(name, "flotilla_pipeline") == 0) {
         rc = option_pipeline(r, value, text);
     } else if (sqlite3_stricmp(name, "flotilla_reserve") == 0) {

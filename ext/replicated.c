@@ -76,6 +76,7 @@ static void free_all(struct replicated *r)
     failover_free(r);
     create_free(r);
     posfile_view_close(&r->page_check.view);
+    read_view_close(&r->reads);
     buf_close(&r->page_check.own);
     fence_close(&r->fence);
     client_close(&r->client);
@@ -248,7 +249,7 @@ static int file_fetch(sqlite3_file *f, sqlite3_int64 at, int n, void **p)
     int rc;
 
     *p = NULL; /* SQLite reads instead */
-    if (r->create != NULL || r->is_unconfirmed || r->write == WRITE_RESUMING) {
+    if (r->create != NULL || r->snapshot != CONFIRMED || r->write == WRITE_RESUMING) {
         return SQLITE_OK;
     }
     r->page_check.is_mapped = true;
@@ -412,7 +413,9 @@ static int file_control(sqlite3_file *f, int op, void *arg)
          * and wait in the kernel for a lock that is the daemon's. */
         return SQLITE_NOTFOUND;
     case SQLITE_FCNTL_COMMIT_PHASETWO:
-        return r->txn.state == TXN_STAGED ? joint_phase_two(r) : group_outcome(r);
+        rc = r->txn.state == TXN_STAGED ? joint_phase_two(r) : group_outcome(r);
+        fresh_end_commit(r);
+        return rc;
     case SQLITE_FCNTL_SYNC:
         return r->create != NULL ? commit_code_after_others(r, create_commit(r)) : SQLITE_OK;
     case MOMENT_FCNTL_BECOME:

@@ -88,6 +88,7 @@ static bool unlock(struct replicated *r)
                           index_frames(&r->index) > r->txn.last_frame;
         lock_give_back(r, 0);
         index_copy(&r->index, r->read_index);
+        fresh_await_own(r);
     }
     return was_stale || index_frames(&r->index) >= INDEX_FRAMES_LONG;
 }
@@ -202,7 +203,9 @@ static int commit_first(struct replicated *r, int fd, int64_t size)
         return SQLITE_IOERR_READ;
     }
     rc = rc == SQLITE_OK ? create_pages_truncate(&r->create->pages, size) : rc;
-    return rc == SQLITE_OK ? create_commit(r) : rc;
+    rc = rc == SQLITE_OK ? create_commit(r) : rc;
+    fresh_await_own(r);
+    return rc;
 }
 
 static int fence(struct replicated *r, uint64_t *serial)

@@ -64,7 +64,7 @@ bool statement_reads_ours_only(sqlite3 *db)
 }
 
 /* Every read comes here, so the search ends at the first statement that runs. */
-static sqlite3_stmt *first_running(sqlite3 *db)
+sqlite3_stmt *statement_running(sqlite3 *db)
 {
     sqlite3_stmt *s = sqlite3_next_stmt(db, NULL);
 
@@ -79,12 +79,12 @@ sqlite3_stmt *statement_after_begin(struct replicated *r, enum reserve_mode mode
 {
     sqlite3 *db = !r->shared && !r->readonly && !r->is_query_only && r->pdb != NULL ? *r->pdb : NULL;
 
-    return db != NULL && !sqlite3_get_autocommit(db) && options_reserve(r) == mode ? first_running(db) : NULL;
+    return db != NULL && !sqlite3_get_autocommit(db) && options_reserve(r) == mode ? statement_running(db) : NULL;
 }
 
 enum skipped_ddl statement_skips_ddl(sqlite3 *db, bool may_list)
 {
-    sqlite3_stmt *s = first_running(db);
+    sqlite3_stmt *s = statement_running(db);
     struct listing listing;
     const char *sql;
     bool drops;

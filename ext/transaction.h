@@ -90,6 +90,7 @@ struct transaction
     struct commit_part part;
     uint32_t last_frame;  /* 0: it has written nothing */
     struct commit commit; /* of this transaction; with last_frame 0, of the one before it */
+    enum { ANSWER_NONE, ANSWER_COMMITTED, ANSWER_SEEN } answer; /* the daemon's, if it was a success */
     uint64_t request;     /* 0: the daemon was not asked, or is gone */
     int64_t until;        /* uptime_ms(): the answer is awaited */
     int outcome;          /* an SQLite code, once a pending transaction is decided */

@@ -31,7 +31,7 @@ struct table { void *db, *module; const sqlite3_vtab *vtab; };             /* VT
 enum operand { OTHER, CALL, FUNCTION, COLLATION, KEY, TABLE, TRIGGER, OPERANDS };
 
 static size_t program_at, op_bytes, result_at, message_at, readonly_bit;
-static uint8_t operand_of[UINT8_MAX + 1];
+static uint8_t operand_of[UINT8_MAX + 1], transaction_opcode;
 static const void *own[OWN_MAX]; /* SQLite's collations, and the modules of json_each and json_tree */
 static size_t n_own;
 static bool collects_own;
@@ -149,6 +149,24 @@ bool vdbe_calls_application(sqlite3_stmt *s)
     return !is_proved || !is_all_own(s);
 }
 
+/* P1 is the database, of which 1 is the temporary one. P2 is not 0 for a write. */
+bool vdbe_locks_all(sqlite3_stmt *s)
+{
+    bool locks = false;
+
+    for (int address = 0; is_proved && address < program_of(s)->n_ops; address++) {
+        const struct op *op = op_of(program_of(s), address);
+
+        if (op->opcode == transaction_opcode && op->p1 != 1) {
+            if (op->p2 == 0) {
+                return false;
+            }
+            locks = true;
+        }
+    }
+    return locks;
+}
+
 /* ---- The result, and the flag ---------------------------------------------------------- */
 
 int vdbe_result(sqlite3_stmt *s)
@@ -166,6 +184,16 @@ void vdbe_set_result(sqlite3_stmt *s, int code)
         size_t room = strlen(message);
 
         snprintf(message, room + 1, "%s", strlen(sqlite3_errstr(code)) <= room ? sqlite3_errstr(code) : "");
+    }
+}
+
+/* SQLite frees it, and writes its own only if there is none. */
+void vdbe_set_message(sqlite3_stmt *s, int code, const char *text)
+{
+    char **message = (char **)(void *)((char *)s + message_at);
+
+    if (is_proved && *message == NULL) {
+        *message = sqlite3_mprintf("%s: %s", sqlite3_errstr(code), text);
     }
 }
 
@@ -266,6 +294,7 @@ static bool prove_programs(sqlite3 *db)
         [TABLE] = {"VOpen", "EXPLAIN SELECT 1 FROM pragma_page_size"},
         [TRIGGER] = {"Program", "EXPLAIN DELETE FROM t"}};
     sqlite3_stmt *s[OPERANDS], *json = prepare(db, "SELECT 1 FROM json_each(0), json_tree(0)");
+    const struct op *transaction;
     bool holds = true;
 
     for (int i = OTHER; i < OPERANDS; i++) {
@@ -279,6 +308,9 @@ static bool prove_programs(sqlite3 *db)
             operand_of[op->operand_type] = (uint8_t)i;
         }
     }
+    transaction = holds ? listed_op(s[OTHER], "Transaction") : NULL;
+    holds = transaction != NULL;
+    transaction_opcode = holds ? transaction->opcode : 0;
     collects_own = true;
     holds = holds && is_all_own(s[OTHER]) && (json == NULL || is_all_own(json));
     collects_own = false;

@@ -13,6 +13,12 @@ bool vdbe_learn(sqlite3 *scratch, bool is_debug_build);
  * True if that is not known. */
 bool vdbe_calls_application(sqlite3_stmt *s);
 
+/* Does it begin a write transaction on each database that it uses? False if that is not known. */
+bool vdbe_locks_all(sqlite3_stmt *s);
+
+/* A running statement is about to get this code from the VFS: have its message say why. */
+void vdbe_set_message(sqlite3_stmt *s, int code, const char *text);
+
 /* The result of a statement that is ending, or SQLITE_OK if that is not known; and the replacement of a known one. */
 int vdbe_result(sqlite3_stmt *s);
 void vdbe_set_result(sqlite3_stmt *s, int code);

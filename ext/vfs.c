@@ -58,7 +58,7 @@ static int open_database(const char *path, sqlite3_file *f, int flags,
     f->pMethods = NULL;
     run_check_uri(path, flags);
     fork_prepare_open();
-    rc = create_open(path, flags, out_flags, &file, &absent);
+    rc = create_open(path, flags | SQLITE_OPEN_CREATE, out_flags, &file, &absent);
     if (rc != SQLITE_OK) {
         return rc;
     }
@@ -69,8 +69,9 @@ static int open_database(const char *path, sqlite3_file *f, int flags,
         return rc;
     }
     r->absent = absent;
-    rc = absent ? create_find_file(r) : SQLITE_OK;
-    rc = rc == SQLITE_OK ? options_of_uri(r, path) : rc;
+    rc = options_of_uri(r, path);
+    rc = rc == SQLITE_OK && absent ? create_await_name(r) : rc;
+    rc = rc == SQLITE_OK && absent ? create_find_file(r) : rc;
     if (rc != SQLITE_OK) {
         f->pMethods->xClose(f);
         f->pMethods = NULL;

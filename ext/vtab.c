@@ -217,7 +217,7 @@ static int put_client(struct buf *b, struct replicated *r)
     for (i = 0; i < sizeof numbers / sizeof *numbers; i++) {
         rc |= put_number(b, numbers[i]);
     }
-    rc |= put_clipped(b, r->linearizable ? "linearizable" : "local");
+    rc |= put_clipped(b, read_level_name(fresh_level(r)));
     rc |= put_number(b, hear_lame_duck(r));
     rc |= put_buffer(b);
     return rc | put_swap(b, &r->counters);

@@ -191,6 +191,7 @@ struct node
     struct upkeep *upkeep;
     struct resync_stats resync_stats;
     struct gate *gate;
+    struct read_lease *read_lease;
     struct lack_file *lack_file;
     struct log_tail *log_tail;
     struct lack lack;     /* as the members were last told */

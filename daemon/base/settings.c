@@ -89,6 +89,9 @@ const struct setting settings_table[] = {
      "maximum number of applications' connections to this node", LIVE},
     {"buffer-size", U32, AT(buffer_size), 0, "1000", 1, 100000,
      "clients of this node that may wait for a write lock", LIVE},
+    {"read", READ, AT(read), 0, "fresh", 0, 0,
+     "fresh or local: whether a read sees every commit that has returned, or what this node has; unless the "
+     "application sets flotilla_read", LIVE},
     {"reserve", RESERVE, AT(reserve), 0, "auto", 0, 0,
      "auto, always or off: when a plain BEGIN gets the write lock before it reads, unless the "
      "application sets flotilla_reserve", LIVE},

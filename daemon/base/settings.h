@@ -12,13 +12,14 @@
 
 #include "core/address.h"
 #include "core/nodefile.h"
+#include "core/read_page.h"
 #include "core/reserve_mode.h"
 #include "core/setting_lines.h"
 #include "core/units.h"
 #include "daemon/base/log.h"
 
 
-#define N_SETTINGS 47    /* settings.c asserts it */
+#define N_SETTINGS 48    /* settings.c asserts it */
 #define VALUE_BYTES 4096 /* the longest value as text, with its NUL */
 #define SETTINGS_WHY_BYTES 480
 #define ARCHIVE_OFF "off"
@@ -72,6 +73,7 @@ struct settings
     uint32_t close_after_ms;         /* 30000; 0: never */
     uint32_t max_clients;            /* 512 */
     uint32_t buffer_size;            /* 1000: clients that wait for a lock */
+    enum read_level read;            /* fresh: the default of flotilla_read, and of HTTP's level */
     enum reserve_mode reserve;       /* auto: the default of flotilla_reserve */
     bool pipeline;                   /* no: the default of flotilla_pipeline */
     bool forward_writes;             /* yes */

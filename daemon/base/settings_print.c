@@ -88,6 +88,9 @@ void settings_value(const struct settings *s, const struct setting *def, char ou
         case LEVEL:
             snprintf(out, size, "%s", settings_level_names[*(const enum log_level *)field]);
             break;
+        case READ:
+            snprintf(out, size, "%s", read_level_name(*(const enum read_level *)field));
+            break;
         case RESERVE:
             snprintf(out, size, "%s", reserve_mode_name(*(const enum reserve_mode *)field));
             break;

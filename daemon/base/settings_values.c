@@ -307,6 +307,9 @@ int settings_set(struct settings *s, const struct setting *def,
             return set_members(s, text, where);
         case NODES:
             return set_nodes(def, field, text, where);
+        case READ:
+            return read_level_parse(text, field) && *(enum read_level *)field != READ_LINEARIZABLE
+                       ? 0 : settings_fail("%s: %s must be fresh or local, not \"%s\"", where, def->name, text);
         case RESERVE:
             return reserve_mode_parse(text, field)
                        ? 0 : settings_fail("%s: %s must be auto, always or off, not \"%s\"", where, def->name, text);

@@ -136,7 +136,9 @@ static void on_commit(struct turn *t, int rc, uint64_t txid)
     struct session *s = t->data;
     wire_str text = "";
 
-    if (rc == FLO_TOOBIG) {
+    if (t->is_seen) {
+        snprintf(text, sizeof text, WIRE_IS_SEEN);
+    } else if (rc == FLO_TOOBIG) {
         snprintf(text, sizeof text, "the transaction is larger than max-transaction: write less at a time, or raise it");
     } else if (rc == FLO_IO) {
         snprintf(text, sizeof text, "a disk failed on this node or on too many others: see the "
@@ -310,7 +312,11 @@ static void on_message(struct link *l, const struct wire_msg *m)
             session_wait(s, m);
             break;
         case MSG_READ:
+        case MSG_READ_FRESH:
             session_read(s, m);
+            break;
+        case MSG_SEEN:
+            session_seen(s, m);
             break;
         case MSG_OUTCOME:
             session_outcome(s, m);

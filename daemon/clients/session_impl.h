@@ -27,6 +27,7 @@ enum op_state {
     OP_INIT,     /* INIT: proposed */
     OP_WAIT,     /* waiting for the replica to reach op_txid */
     OP_CHECKPOINT,
+    OP_SEEN,     /* waiting for the readers of op_txid */
     OP_ASK,      /* READ: no leader yet */
     OP_INDEX,    /* READ: the leader was asked */
     OP_APPLY     /* READ: waiting for raft to apply op_index */
@@ -52,6 +53,7 @@ struct session
     enum op_state op;
     uint64_t op_request, op_deadline, op_txid, op_index, op_term;
     bool op_creates; /* OPEN: if there is neither such a database nor a file */
+    bool op_reads, op_is_fresh; /* READ or READ_FRESH; the latter */
     char op_db[DB_NAME_MAX + 1];
     enum wire_checkpoint checkpoint;
     uv_timer_t timer; /* while an op waits */
@@ -101,6 +103,7 @@ void session_open(struct session *s, const struct wire_msg *m);
 void session_init(struct session *s, const struct wire_msg *m);
 void session_wait(struct session *s, const struct wire_msg *m);
 void session_read(struct session *s, const struct wire_msg *m);
+void session_seen(struct session *s, const struct wire_msg *m);
 void session_outcome(struct session *s, const struct wire_msg *m);
 
 /* Look at the condition again; give up on it. */

@@ -1,4 +1,4 @@
-/* Requests of clients that wait for something: OPEN, INIT, WAIT, READ.
+/* Requests of clients that wait for something: OPEN, INIT, WAIT, READ, SEEN.
  *
  * A session has at most one of them: its `op` is a condition that is looked at
  * again whenever raft or a replica moved, and at least every OP_POLL_MS, until
@@ -18,8 +18,10 @@
 #include "daemon/db/new_files.h"
 #include "daemon/db/db.h"
 #include "daemon/db/db_perms.h"
+#include "daemon/db/read_lease.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/proposal.h"
+#include "daemon/members/standing.h"
 #include "daemon/programs/programs.h"
 
 #define OP_POLL_MS 2
@@ -33,6 +35,10 @@ static void op_end(struct session *s, int rc, uint64_t txid, const char *text)
     if ((s->op == OP_CREATE || s->op == OP_INIT) && rc != FLO_OK && rc != FLO_LOST &&
         rc != FLO_EXISTS) {
         events_add_write(&s->owner->node->events, wall_ms(), NULL, rc, text);
+    }
+    if (s->op_is_fresh && rc == FLO_OK) {
+        read_lease_open(s->owner->node->read_lease, s->op_db);
+        read_lease_step(s->owner->node->read_lease); /* so that the client's next read finds it open */
     }
     uv_timer_stop(&s->timer);
     s->op = OP_NONE;
@@ -66,6 +72,8 @@ static int op_start(struct session *s, const struct wire_msg *m, const char *db,
         return FLO_INVALID;
     }
     s->op_request = m->request;
+    s->op_is_fresh = m->type == MSG_READ_FRESH;
+    s->op_reads = s->op_is_fresh || m->type == MSG_READ;
     s->op_deadline = session_now(s) + timeout_ms;
     snprintf(s->op_db, sizeof s->op_db, "%s", db);
     uv_timer_start(&s->timer, op_poll, OP_POLL_MS, OP_POLL_MS);
@@ -110,6 +118,13 @@ static void check_open(struct session *s, struct db *db)
     }
 }
 
+/* A replica that is out of service may still have all that was committed, and the one that is being adopted has. */
+static bool lacks_no_commit(const struct db *db)
+{
+    return db->seed != NULL || db->fsm.txid == 0 ||
+           (db->state != DB_IS_OPENING && position_equal(db->applied, db->fsm));
+}
+
 static void check_wait(struct session *s, struct db *db)
 {
     if (db == NULL && session_no_db(s) == FLO_NOTFOUND) {
@@ -118,8 +133,12 @@ static void check_wait(struct session *s, struct db *db)
                (db->state == DB_IS_GOOD || db->state == DB_IS_CLOSED) &&
                db->applied.txid >= s->op_txid) {
         op_end(s, FLO_OK, db->applied.txid, "");
+    } else if (db != NULL && s->op_is_fresh && lacks_no_commit(db)) {
+        op_end(s, FLO_OK, db->applied.txid, "");
     } else if (db != NULL && db->state == DB_IS_CLOSED) {
         op_end(s, FLO_SHUTDOWN, 0, "this node is draining");
+    } else if (db != NULL && s->op_is_fresh && db->state == DB_IS_OPENING && !db_is_waking(db)) {
+        op_end(s, FLO_SHUTDOWN, 0, "this node cannot open its files");
     }
 }
 
@@ -166,6 +185,62 @@ static void check_apply(struct session *s, struct db *db)
     }
 }
 
+/* The lease is asked for beside the round trip, and may come first. It does not cover a database that this node
+ * has never heard of: see daemon/leader/readers.c. */
+static void try_lease(struct session *s)
+{
+    struct node *n = s->owner->node;
+
+    if (read_lease_want(n->read_lease) && catalog_find(n->catalog, s->op_db) != NULL) {
+        peers_forget(n->peers, &s->ask);
+        s->op = OP_APPLY;
+        s->op_index = 0;
+        s->op_term = raft_current_term(&n->raft);
+    }
+}
+
+static void seen_answered(struct peer_request *r, const struct wire_msg *m, int rc)
+{
+    (void)rc;
+    if (m != NULL && m->type == MSG_RESULT && m->result.code == FLO_OK) {
+        op_end(r->data, FLO_OK, 0, "");
+    }
+}
+
+/* A leader of the previous release grants no leases. */
+static void check_seen(struct session *s)
+{
+    struct node *n = s->owner->node;
+    const struct peer *leader = peers_find(n->peers, n->view.id);
+    struct wire_msg m = {.type = MSG_SEEN, .seen.txid = s->op_txid};
+
+    if (session_now(s) >= s->op_deadline) {
+        peers_forget(n->peers, &s->ask);
+        op_end(s, FLO_TIMEOUT, 0, "");
+    } else if (n->view.ready && leader != NULL && leader->version < WIRE_READERS_VERSION) {
+        peers_forget(n->peers, &s->ask);
+        op_end(s, FLO_OK, 0, "");
+    } else if (n->view.ready && s->ask.number == 0) {
+        snprintf(m.seen.db, sizeof m.seen.db, "%s", s->op_db);
+        s->ask = (struct peer_request){.data = s, .cb = seen_answered};
+        peers_ask_leader(n->peers, &s->ask, &m);
+    }
+}
+
+static const char *why_timed_out(const struct session *s, const struct db *db, wire_str text)
+{
+    if (!s->op_reads) {
+        return "timed out: is there a majority of nodes?";
+    }
+    if (s->op == OP_WAIT && db != NULL) {
+        return db->state != DB_IS_GOOD || db->displaced ? db_why_busy(db, text)
+               : db->owner == DB_FOR_WRITER ? "a transaction on this node keeps it from applying later ones"
+                                            : "this node's replica is still catching up";
+    }
+    return s->op == OP_APPLY ? "this node is behind Raft's log"
+                             : standing_why_no_leader(s->owner->node, text, "it reaches no majority of the nodes");
+}
+
 static void open_timed_out(struct session *s, const struct db *db)
 {
     wire_str text = "";
@@ -203,10 +278,14 @@ static bool reads_asleep(struct session *s)
 void session_op_check(struct session *s)
 {
     struct db *db;
+    wire_str text;
 
-    if (s->op == OP_CHECKPOINT) {
-        session_checkpoint_check(s);
+    if (s->op == OP_CHECKPOINT || s->op == OP_SEEN) {
+        (s->op == OP_SEEN ? check_seen : session_checkpoint_check)(s);
         return;
+    }
+    if (s->op_is_fresh && (s->op == OP_ASK || s->op == OP_INDEX)) {
+        try_lease(s);
     }
     if (s->op == OP_APPLY && s->op_term != raft_current_term(&s->owner->node->raft)) {
         s->op = OP_ASK; /* the next leader's log may never reach that index */
@@ -225,7 +304,7 @@ void session_op_check(struct session *s)
     if (s->op != OP_NONE && session_now(s) >= s->op_deadline) {
         proposal_cancel(&s->proposal);
         peers_forget(s->owner->node->peers, &s->ask);
-        op_end(s, FLO_TIMEOUT, 0, "timed out: is there a majority of nodes?");
+        op_end(s, FLO_TIMEOUT, 0, why_timed_out(s, db, text));
         return;
     }
     switch (s->op) {
@@ -249,6 +328,7 @@ void session_op_check(struct session *s)
         case OP_INIT:
         case OP_INDEX:
         case OP_CHECKPOINT:
+        case OP_SEEN:
             break; /* a callback comes */
     }
 }
@@ -525,6 +605,15 @@ void session_read(struct session *s, const struct wire_msg *m)
     if (op_start(s, m, m->read.db, m->read.timeout_ms) == FLO_OK) {
         s->op = OP_ASK;
         session_op_check(s);
+    }
+}
+
+void session_seen(struct session *s, const struct wire_msg *m)
+{
+    if (op_start(s, m, m->seen.db, WIRE_SEEN_MS) == FLO_OK) {
+        s->op_txid = m->seen.txid;
+        s->op = OP_SEEN;
+        check_seen(s);
     }
 }
 

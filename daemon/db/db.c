@@ -24,6 +24,7 @@
 #include "daemon/db/log_tail.h"
 #include "daemon/db/parcels.h"
 #include "daemon/db/parcel_replicate.h"
+#include "daemon/db/read_lease.h"
 #include "daemon/db/resync.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/members/peers.h"
@@ -101,6 +102,9 @@ void db_set_state(struct db *db, enum db_state state)
         db->proven |= db->node->replayed && db->applied.txid <= db->fsm.txid;
     }
     db_enter(db, state);
+    if (is_news) {
+        read_lease_shut(db->node->read_lease, db->name);
+    }
     if (was_open) {
         db_mark_damage(db);
     }
@@ -224,6 +228,9 @@ static void open_run(struct job *job)
 /* Copy what the loop needs, while no job runs. */
 void db_refresh(struct db *db)
 {
+    if (db->inode != replica_inode(&db->replica) || db->replica.position.txid < db->applied.txid) {
+        read_lease_shut(db->node->read_lease, db->name);
+    }
     db->applied = db->replica.position;
     db->inode = replica_inode(&db->replica);
     db->n_pages = db->replica.n_pages;

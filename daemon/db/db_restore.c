@@ -20,6 +20,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
+#include "daemon/db/read_lease.h"
 #include "daemon/db/db_perms.h"
 
 #define LOOK_MS 250 /* for each CATALOG_FEW that are open */
@@ -150,6 +151,7 @@ void db_files_found(struct db *db, enum files_state files)
             break;
     }
     db->displaced = true;
+    read_lease_shut(db->node->read_lease, db->name);
     db->look_at = 0;
 }
 

@@ -403,6 +403,7 @@ static void on_message(struct link *link, const struct wire_msg *m)
             }
             break;
         case MSG_GUEST_READ:
+        case MSG_SEEN:
             if (is_taken(l, DUE_READ, m->request)) {
                 leader_handle(n->leader, l->number, m);
             }

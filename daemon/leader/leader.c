@@ -118,6 +118,7 @@ static void lost(struct leader *l)
     l->doubting = l->paused = false;
     l->mandate.until = 0;
     leader_reads_lost(l);
+    readers_lost(l);
     for (struct db *db = l->node->dbs; db != NULL; db = db->next) {
         joint_forget(db, 0);
         lockq_clear(&db->lockq, FLO_NOTLEADER);
@@ -193,6 +194,11 @@ void leader_handle(struct leader *l, uint32_t from, const struct wire_msg *m)
         case MSG_GUEST_READ:
             leader_read_index(l, from, m);
             break;
+        case MSG_ASK_LEASE:
+        case MSG_REACHED:
+        case MSG_SEEN:
+            readers_handle(l, from, m);
+            break;
         case MSG_NEED:
             leader_need(l, from, m);
             break;
@@ -253,6 +259,7 @@ void leader_tick(struct leader *l)
     mandate_tick(l);
     leader_heard(l);
     leader_reads_tick(l);
+    readers_tick(l);
     leader_parcels_tick(l);
     for (unsigned i = 0; i < p->n; i++) {
         look_for_silence(l, &p->list[i]);
@@ -273,4 +280,5 @@ void leader_init(struct leader *l, struct node *n)
 void leader_close(struct leader *l)
 {
     takeover_forget(l, l->node->settings.id);
+    readers_lost(l);
 }

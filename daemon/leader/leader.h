@@ -16,6 +16,7 @@
 #include "daemon/leader/mandate.h"
 #include "daemon/leader/prefer.h"
 #include "daemon/leader/reach.h"
+#include "daemon/leader/readers.h"
 #include "daemon/members/peers.h"
 #include "daemon/raft/raft_guard.h"
 
@@ -46,6 +47,7 @@ struct leader
     bool doubting; /* this process stood still: another may lead by now */
     struct raft_barrier barrier;
     struct reads reads;
+    struct readers readers;
     struct reach reach;
     struct prefer prefer;
     uint64_t next_grant;

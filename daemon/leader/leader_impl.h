@@ -8,7 +8,8 @@
  *   leader_joint.c     the parts of joint commits, until all have come
  *   leader_parcel.c    the pages of guests' large transactions
  *   leader_need.c      pages that a follower or the leader lacks
- *   leader_read.c      linearizable reads */
+ *   leader_read.c      linearizable reads
+ *   readers.c          read leases */
 #ifndef FLOTILLA_LEADER_IMPL_H
 #define FLOTILLA_LEADER_IMPL_H
 

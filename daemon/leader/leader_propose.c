@@ -130,7 +130,7 @@ static bool own_entry_follows(const struct leader *l, const struct db *db, uint3
 {
     uint32_t self = l->node->settings.id;
 
-    return from == self && db->lockq.holder != 0 && db->lockq.holder_node == self;
+    return from == self && db->lockq.holder != 0 && db->lockq.holder_node == self && readers_are_only(l, self);
 }
 
 /* The last record was applied, or will never be told. */
@@ -226,6 +226,7 @@ static int submit_all(struct leader *l, struct proposed *const *p, const struct 
     struct propose_req *reqs = calloc(n, sizeof *reqs);
     void *entry;
     size_t entry_n;
+    uint64_t last_index = raft_last_index(&l->node->raft);
     int rc;
 
     if (reqs == NULL) {
@@ -254,6 +255,9 @@ static int submit_all(struct leader *l, struct proposed *const *p, const struct 
         gate_appended(l->node, &o[i]->first);
         if (p[i] != NULL && o[i]->is_last) {
             early_commit_await(l->node, o[i]->from);
+        }
+        if (p[i] != NULL && o[i]->is_last && raft_last_index(&l->node->raft) > last_index) {
+            readers_appended(l, o[i]->from, o[i]->last.txid, o[i]->last.commit_id);
         }
         if (p[i] != NULL) {
             p[i]->inflight++;

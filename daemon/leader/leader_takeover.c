@@ -3,6 +3,7 @@
  *  - each lock is reserved for its last holder, who claims it
  *  - proposals wait. The proposer may have lost its lock without knowing it, to a node that is still
  *    beginning transactions and would not see this commit
+ *  - no commit is seen (readers.h), because earlier leaders' read leases may still last
  *
  * The takeover ends when all members follow this leader, because they then begin nothing more under
  * an earlier grant. Otherwise it lasts WIRE_CLAIM_MS, and until the earlier mandates have ended. */
@@ -28,7 +29,8 @@ static bool may_be_new(const struct leader *l, const struct peer *peer)
     return peer->linked_at >= l->node->led_until;
 }
 
-/* Has every member followed this leader, and claimed before what it holds? */
+/* Has every member followed this leader, and claimed before what it holds? A node that has just been removed
+ * follows nobody, and may have a read lease. */
 static bool all_have_claimed(const struct leader *l)
 {
     const struct peers *p = l->node->peers;
@@ -40,7 +42,7 @@ static bool all_have_claimed(const struct leader *l)
             return false;
         }
     }
-    return true;
+    return p->n == 0 || uv_now(l->node->loop) - p->left_at > WIRE_SEEN_MS;
 }
 
 bool takeover_concerns(const struct leader *l, const struct db *db)

@@ -72,7 +72,8 @@ static struct peer_request *find_request(struct peers *p, uint32_t from,
 static bool is_answer(enum wire_type type)
 {
     return type == MSG_RESULT || type == MSG_PEER_GRANT || type == MSG_ORDER || type == MSG_CHANGES_ARE ||
-           type == MSG_READ_INDEX_IS || type == MSG_RESYNC_END || type == MSG_RELAYED || type == MSG_EXCERPT_IS;
+           type == MSG_READ_INDEX_IS || type == MSG_RESYNC_END || type == MSG_RELAYED || type == MSG_EXCERPT_IS ||
+           type == MSG_READ_LEASE;
 }
 
 static uint64_t next_number(struct peers *p, uint32_t to)
@@ -661,6 +662,7 @@ void peers_sync(struct peers *p)
         struct peer *peer = &p->list[i];
         if (members_live(m, peer->id) == NULL && !peer->gone) {
             peer->gone = true;
+            p->left_at = now(p);
             if (peer->link != NULL) {
                 say_goodbye(peer);
             }
@@ -672,7 +674,7 @@ void peers_start(struct peers *p, struct node *n)
 {
     memset(p, 0, sizeof *p);
     p->node = n;
-    p->alone_since = uv_now(n->loop);
+    p->alone_since = p->left_at = uv_now(n->loop);
     peers_sync(p);
 }
 

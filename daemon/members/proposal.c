@@ -183,7 +183,7 @@ void proposal_send(struct proposal *p, unsigned timeout_ms)
     assert(p->n_records > 0 && !p->active && p->commit.state == COMMIT_READY);
     p->sent = false;
     p->attempts = 0;
-    p->term = 0;
+    p->term = p->unread_term = 0;
     p->request = (struct peer_request){0};
     p->active = true;
     p->timeout_ms = timeout_ms;
@@ -216,6 +216,15 @@ void proposals_applied(struct node *n, uint64_t txid, uint64_t commit_id)
             commit_saw(&p->commit, txid, commit_id);
             finish_if_decided(p);
             return;
+        }
+    }
+}
+
+void proposals_hear_unread(struct node *n, const struct wire_msg *m)
+{
+    for (struct proposal *p = n->proposals; p != NULL; p = p->next) {
+        if (commit_has(&p->commit, m->unread.txid, m->unread.commit_id)) {
+            p->unread_term = m->unread.term;
         }
     }
 }

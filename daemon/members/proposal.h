@@ -44,6 +44,7 @@ struct proposal
     bool sent;   /* the first n_sent records were, to the leader of term */
     size_t n_sent, n_applied; /* records; applied here */
     uint64_t term;
+    uint64_t unread_term; /* of the leader that has sent UNREAD for it; or 0 */
     unsigned timeout_ms;
     uint64_t moved_at; /* uv_now() */
     uint64_t deadline; /* uv_now() */
@@ -72,6 +73,9 @@ void proposals_go_on(struct node *n);
 
 /* raft applied this transaction here: completes the proposal that it is. */
 void proposals_applied(struct node *n, uint64_t txid, uint64_t commit_id);
+
+/* UNREAD. */
+void proposals_hear_unread(struct node *n, const struct wire_msg *m);
 
 /* A leader became ready, or a link came up: send those that wait. */
 void proposals_kick(struct node *n);

@@ -283,6 +283,7 @@ void lease_commit_finish(struct lease *l)
     txn_builder_close(&l->commit.builder);
     l->commit.n_in_log = l->commit.joined.len = 0;
     l->commit.proposal.part = (struct commit_part){0};
+    l->commit.proposal.unread_term = 0;
     lease_set_due(l);
 }
 

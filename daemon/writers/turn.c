@@ -1,6 +1,7 @@
 /* The clients' requests, and the answers to them; see turn.h. */
 #include <assert.h>
 
+#include "daemon/leader/leader.h"
 #include "daemon/writers/lease_impl.h"
 
 /* ---- Places ------------------------------------------------------------------------------ */
@@ -243,6 +244,7 @@ static void answer(struct turn *t, int rc)
     }
     t->txid = 0;
     t->on_commit(t, rc, txid);
+    t->is_seen = false;
 }
 
 /* A lease that closes with its node leaves the pending frames to their clients. */
@@ -260,8 +262,13 @@ static bool is_doubtful(const struct lease *l, uint64_t txid)
 
 void turns_answer(struct lease *l, uint64_t txid, int rc)
 {
+    struct node *n = l->node;
+    bool is_seen = rc == FLO_OK && (l->commit.proposal.unread_term == raft_current_term(&n->raft) ||
+                                    readers_are_only(n->leader, n->settings.id));
+
     for (struct turn *t = l->holders; t != NULL; t = t->next) {
         if (t->txid != 0 && t->txid <= txid) {
+            t->is_seen = is_seen;
             l->active_at = lease_now(l);
             if (l->loan.shared) {
                 gather_answered(&l->gather, &t->pace, lease_now(l));

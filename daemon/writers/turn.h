@@ -26,6 +26,7 @@ struct turn
     uint32_t uid;
     char program[HOLDER_NAME_BYTES];
     bool spoke;        /* it has sent something, whatever it is */
+    bool is_seen; /* during on_commit: no other node has readers to wait for */
     bool is_patient;   /* it cannot be told that an outcome is unknown (WIRE_RUN) */
 
     struct lease *lease; /* NULL: it is nowhere */
