@@ -23,6 +23,7 @@
 #include "daemon/leader/client_links.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/standing.h"
+#include "daemon/members/voters.h"
 
 uint64_t leader_clock(const struct leader *l)
 {
@@ -131,6 +132,10 @@ void leader_changed(struct leader *l)
     struct node *n = l->node;
     uint64_t term = raft_current_term(&n->raft);
 
+    if (voters_majority(n) != l->majority) {
+        n->peers->changed_at = uv_now(n->loop);
+    }
+    l->majority = voters_majority(n);
     if (raft_state(&n->raft) != RAFT_LEADER) {
         if (l->ready_term != 0 || l->barrier_term != 0) {
             lost(l);

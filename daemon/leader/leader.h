@@ -43,6 +43,7 @@ struct leader
     uint64_t takeover_until;         /* at least, unless all members follow; 0: it is over */
     struct deferred_offer *deferred; /* owned; until then */
     struct mandate mandate;
+    unsigned majority; /* as last seen, on any node */
     bool paused; /* for databases that wake up meanwhile */
     bool doubting; /* this process stood still: another may lead by now */
     struct raft_barrier barrier;

@@ -29,8 +29,7 @@ static bool may_be_new(const struct leader *l, const struct peer *peer)
     return peer->linked_at >= l->node->led_until;
 }
 
-/* Has every member followed this leader, and claimed before what it holds? A node that has just been removed
- * follows nobody, and may have a read lease. */
+/* Has every member followed this leader, and claimed before what it holds? */
 static bool all_have_claimed(const struct leader *l)
 {
     const struct peers *p = l->node->peers;
@@ -42,7 +41,7 @@ static bool all_have_claimed(const struct leader *l)
             return false;
         }
     }
-    return p->n == 0 || uv_now(l->node->loop) - p->left_at > WIRE_SEEN_MS;
+    return true;
 }
 
 bool takeover_concerns(const struct leader *l, const struct db *db)
@@ -110,7 +109,8 @@ void leader_heard(struct leader *l)
     if (l->takeover_until == 0 || !leader_is_ready(l) || (l->deferred != NULL && l->node->guard->depth > 0)) {
         return; /* nothing can be proposed from within raft */
     }
-    if (all_have_claimed(l) || (leader_clock(l) >= l->takeover_until && mandate_is_sole(l))) {
+    if (mandate_knows_members(l) &&
+        (all_have_claimed(l) || (leader_clock(l) >= l->takeover_until && mandate_is_sole(l)))) {
         takeover_end(l);
         leader_resume_locks(l);
     }

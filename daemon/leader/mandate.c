@@ -113,6 +113,13 @@ void mandate_confirm(struct leader *l, uint64_t sent_at)
     }
 }
 
+bool mandate_knows_members(const struct leader *l)
+{
+    const struct node *n = l->node;
+
+    return n->peers->n == 0 || uv_now(n->loop) - n->peers->changed_at > longest_pledge_ms(n);
+}
+
 bool mandate_is_sole(const struct leader *l)
 {
     const struct mandate *m = &l->mandate;

@@ -40,6 +40,10 @@ uint64_t mandate_until(const struct leader *l);
 /* A majority has answered something that this leader sent at that time. */
 void mandate_confirm(struct leader *l, uint64_t sent_at);
 
+/* False just after a change of members: an earlier mandate may rest on another majority, and a removed node may have
+ * a read lease. */
+bool mandate_knows_members(const struct leader *l);
+
 /* Have the mandates of all earlier leaders ended, as far as they rest on pledges? */
 bool mandate_is_sole(const struct leader *l);
 

@@ -6,6 +6,7 @@
 #include "daemon/db/db.h"
 #include "daemon/leader/leader_impl.h"
 #include "daemon/members/early_commit.h"
+#include "daemon/members/members.h"
 #include "daemon/members/voters.h"
 
 #define LAG_MS 100 /* and two round trips to a majority */
@@ -59,23 +60,22 @@ static void answer_writers(struct leader *l, int rc)
     }
 }
 
-/* Within its mandate, this leader has every commit below its horizon. No lease covers a database that is unknown
- * to its node, so one that was created under this leader need not wait for the takeover. */
+/* Within its mandate, this leader has every commit of the databases that it knows, up to its horizon. No lease covers
+ * a database that is unknown to its node, so one that was created under this leader need not wait for the takeover. */
 static void hear_writer(struct leader *l, uint32_t from, const struct wire_msg *m)
 {
     struct db_row *row = catalog_find(l->node->catalog, m->seen.db);
-    struct seen_request *q = leader_is_ready(l) && mandate_until(l) > node_now_ms() ? malloc(sizeof *q) : NULL;
+    bool knows = row != NULL && leader_is_ready(l) && mandate_until(l) > node_now_ms();
+    struct seen_request *q = knows ? malloc(sizeof *q) : NULL;
 
     if (q == NULL) {
         leader_reply(l, from, m->request, FLO_NOTLEADER, 0, "");
         return;
     }
-    *q = (struct seen_request){l->readers.waiting, from, m->request, early_commit_horizon(l->node),
-                               row == NULL || row->created <= l->ready_index};
-    if (row != NULL) {
-        db_update_row(row);
-        q->index = row->fsm.txid >= m->seen.txid && row->fsm_since < q->index ? row->fsm_since : q->index;
-    }
+    db_update_row(row);
+    *q = (struct seen_request){l->readers.waiting, from, m->request,
+                               row->fsm.txid >= m->seen.txid ? row->fsm_since : early_commit_horizon(l->node),
+                               row->created <= l->ready_index};
     l->readers.waiting = q;
     answer_writers(l, FLO_OK);
 }
@@ -120,21 +120,29 @@ static struct reader *reader_of(struct leader *l, uint32_t id)
 }
 
 /* A node that lags again soon after it was let in waits twice as long. */
-static bool is_barred(struct leader *l, struct reader *r)
+static void bar_if_lagging(struct leader *l, struct reader *r)
 {
     uint64_t now = leader_clock(l);
 
-    if (r->reached < l->readers.overdue && now >= r->barred_until) {
+    if (r->reached >= l->readers.overdue) {
+        return;
+    }
+    if (now >= r->barred_until) {
         bool is_again = r->bar_ms != 0 && now - r->barred_until < BAR_MOST_MS;
 
         r->bar_ms = !is_again ? BAR_LEAST_MS : r->bar_ms < BAR_MOST_MS ? 2 * r->bar_ms : BAR_MOST_MS;
         log_info("reader_lags", "node=%u hint=%s", r->id,
                  log_quote("writers no longer wait for it, so its reads take round trips until it keeps up"));
     }
-    if (r->reached < l->readers.overdue) {
-        r->barred_until = now + r->bar_ms;
-    }
-    return now < r->barred_until;
+    r->barred_until = now + r->bar_ms;
+}
+
+/* Every later leader must know of the holder, so its membership has to be committed. */
+static bool is_member(const struct node *n, uint32_t id)
+{
+    const struct known_member *k = members_live(n->members, id);
+
+    return k != NULL && k->index > 0 && voters_role(n, id) >= 0;
 }
 
 /* The clients of the previous release do not wait for readers. */
@@ -157,7 +165,10 @@ static void grant(struct leader *l, struct reader *r, const struct wire_msg *ask
     mandate_tick(l);
     until = mandate_until(l);
     now = node_now_ms() + 1;
-    if (!is_barred(l, r) && until > now && voters_role(l->node, r->id) >= 0 && all_writers_wait(l->node->peers)) {
+    if (r->until <= now) {
+        bar_if_lagging(l, r);
+    }
+    if (now > r->barred_until && until > now && is_member(l->node, r->id) && all_writers_wait(l->node->peers)) {
         r->until = until > r->until ? until : r->until;
         m.read_lease.index = horizon > l->readers.promised ? horizon : l->readers.promised;
         m.read_lease.ms = (uint32_t)(until - now);
@@ -201,10 +212,16 @@ static double majority_trip_ms(const struct node *n)
     return least;
 }
 
+/* Holders are judged a tick after the sample, because their reports may be unread if this process has stood still. */
 void readers_tick(struct leader *l)
 {
     struct readers *all = &l->readers;
 
+    for (struct reader *r = all->list; r < all->list + all->n; r++) {
+        if (r->until > leader_clock(l)) {
+            bar_if_lagging(l, r);
+        }
+    }
     if ((double)(leader_clock(l) - all->sampled_at) >= LAG_MS + 2 * majority_trip_ms(l->node)) {
         all->overdue = all->sampled;
         all->sampled = raft_commit_index(&l->node->raft);

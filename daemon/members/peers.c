@@ -662,7 +662,7 @@ void peers_sync(struct peers *p)
         struct peer *peer = &p->list[i];
         if (members_live(m, peer->id) == NULL && !peer->gone) {
             peer->gone = true;
-            p->left_at = now(p);
+            p->changed_at = now(p);
             if (peer->link != NULL) {
                 say_goodbye(peer);
             }
@@ -674,7 +674,7 @@ void peers_start(struct peers *p, struct node *n)
 {
     memset(p, 0, sizeof *p);
     p->node = n;
-    p->alone_since = p->left_at = uv_now(n->loop);
+    p->alone_since = uv_now(n->loop);
     peers_sync(p);
 }
 

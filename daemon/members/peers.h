@@ -215,7 +215,7 @@ struct peers
     unsigned n_requests;
     uint64_t next_number;
     uint64_t alone_since; /* uv_now() when the last link went */
-    uint64_t left_at;     /* uv_now() when a member may last have been removed */
+    uint64_t changed_at;  /* uv_now() when a member was last removed, or the size of a majority changed */
     uint64_t tick_at, announced_at; /* uv_now() */
     bool knows_members; /* was_member has been set from a current log */
     bool closing;
