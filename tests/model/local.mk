@@ -1,7 +1,7 @@
-# A model of who counts for a commit: see README.md.
+# Models of who counts for a commit, and of read leases: see README.md.
 
 MODEL_TESTS = tests/model/test_model.py
-EXTRA_DIST += $(MODEL_TESTS) tests/model/README.md tests/model/durable.pml
+EXTRA_DIST += $(MODEL_TESTS) tests/model/README.md tests/model/durable.pml tests/model/reads.pml
 
 check-model:
 	$(run_python) $(srcdir)/$(MODEL_TESTS)

@@ -1,24 +1,27 @@
 #!/usr/bin/python3
-"""Runs spin on durable.pml: the rules hold within each set of bounds, and none of them can be left out."""
+"""Runs spin on each model: the rules hold within each set of bounds, and none of them can be left out."""
 import pathlib
 import re
 import subprocess
 import tempfile
 import unittest
 
-MODEL = pathlib.Path(__file__).resolve().with_name("durable.pml")
+FOLDER = pathlib.Path(__file__).resolve().parent
 
 # A part of each assertion, as spin prints it.
-LOST, NOT_REBUILT, STUCK = "set&members", ".counted", ".last"
+LOST, NOT_REBUILT, STUCK, STALE = "set&members", ".counted", ".last", "published>=write_index"
 
 
 class ModelTest(unittest.TestCase):
+    MODEL, DEFAULTS = "durable.pml", {"WRITES": 1, "CHANGES": 0, "CRASHES": 0}
+
     def search(self, is_long=False, **bounds):
         """Returns the assertion that fails, or None after a complete search.
         Only a long search saves more time than the optimizer takes."""
-        bounds = {"WRITES": 1, "CHANGES": 0, "CRASHES": 0, **bounds}
+        bounds = {**self.DEFAULTS, **bounds}
+        defines = [f"-D{name}={value}" for name, value in bounds.items()]
         with tempfile.TemporaryDirectory() as folder:
-            for command in (["spin", *(f"-D{name}={value}" for name, value in bounds.items()), "-a", str(MODEL)],
+            for command in (["spin", *defines, "-a", str(FOLDER / self.MODEL)],
                             ["gcc", "-O1" if is_long else "-O0", "-w", "-DSAFETY", "-DNOREDUCE", "-o", "pan", "pan.c"],
                             ["./pan", "-n", "-w22"]):
                 done = subprocess.run(command, cwd=folder, capture_output=True, text=True)
@@ -79,6 +82,38 @@ class TestEachRuleIsNeeded(ModelTest):
 
     def test_the_leader_learns(self):
         self.assert_finds(STUCK, WITHOUT=32, WRITES=2)
+
+
+class TestReadLeases(ModelTest):
+    """Each rule is left out within bounds in which all rules together hold, so the stale read is due to that rule."""
+    MODEL, DEFAULTS = "reads.pml", {}
+
+    def assert_holds(self, needs="", **bounds):
+        self.assertIsNone(self.search(is_long=True, **bounds))
+        for rule in needs.split():
+            with self.subTest(without=rule):
+                self.assert_finds(STALE, WITHOUT=rule, **bounds)
+
+    def test_one_leader(self):
+        self.assert_holds(ELECTIONS=0, SECOND=4, DRIFTS=2, LARGE=1, RESTARTS=1, RETURNS=1, needs="""
+            MARGIN FROM_ASKING BOOTTIME GRANT_WAITS RENEWAL_WAITS HORIZON BEHIND_PROMISE SLOT_STAYS_CLOSED
+            LEASE_THEN_SLOT RESTART_OPENS_NONE RETURNS_ALL RETURNS_IN_ORDER WRITER_WAITS PUBLISHED_HERE""")
+
+    def test_a_change_of_leader(self):
+        self.assert_holds(DRIFTS=1, needs="""
+            WITHIN_MANDATE KNOWS_COMMIT SAME_TERM TAKEOVER FOLLOWER_DROPS FOLLOWER_FORGETS""")
+
+    def test_a_reader_on_the_new_leader(self):
+        self.assert_holds(READER=1)
+
+    def test_a_reader_on_the_old_leader_and_two_removals(self):
+        self.assert_holds(READER=0, REMOVALS=2, needs="NOT_EARLY NOT_BY_PLEDGES")
+
+    def test_a_removal_and_a_restart(self):
+        self.assert_holds(REMOVALS=1, RESTARTS=1, needs="ONLY_MEMBERS RESTART_BARS")
+
+    def test_a_reader_that_joins(self):
+        self.assert_holds(READER=3, needs="ONLY_COMMITTED")
 
 
 if __name__ == "__main__":
