@@ -5,7 +5,7 @@ import shutil
 
 from machine import Failed, Network, cpu_s, end, kill, resident_bytes, spawn, wait_for
 
-NODES = (1, 2, 3)
+NODES = [1, 2, 3]
 BODY_KB = 4000  # bytes of a row of the recovery work
 START_S = 60
 

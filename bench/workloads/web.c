@@ -62,7 +62,7 @@ bool work_web(void)
 bool work_synced(void)
 {
     sql_run("SELECT flotilla_sync()");
-    return page();
+    return work_web();
 }
 
 bool work_mixed(void)

@@ -44,7 +44,8 @@ class Database:
     def measure(self, work: str, hosts: list[tuple[int, str]], pipelined: bool, rate: int) -> dict[str, Any]:
         """hosts: each client's node and network namespace."""
         tools = self.peer.tools
-        options = "flotilla_read=linearizable" if work == "linearizable" else "flotilla_pipeline=on" * pipelined
+        level = {"linearizable": "linearizable", "synced": "local"}.get(work)
+        options = f"flotilla_read={level}&" * bool(level) + "flotilla_pipeline=on" * pipelined
         to_primary = self.is_postgresql and work != "stale"
         result: dict[str, Any] = json.loads(run(
             tools.build / "bench/workloads/client", work, max(tools.options.seconds, rate and PACED_REQUESTS / rate),

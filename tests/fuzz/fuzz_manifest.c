@@ -140,6 +140,14 @@ void db_perms_dropped(struct node *, const struct db_row *, uint64_t)
 {
 }
 
+void read_lease_applies(struct read_lease *, const struct record *)
+{
+}
+
+void read_lease_shut(struct read_lease *, const char *)
+{
+}
+
 static void member_left(struct node *n, uint32_t id)
 {
     (void)n;

@@ -190,11 +190,18 @@ void turn_release(struct turn *t, uint64_t grant, unsigned linger_ms)
 DOUBLE(session_open, OPEN)
 DOUBLE(session_init, INIT)
 DOUBLE(session_wait, WAIT)
-DOUBLE(session_read, READ)
+DOUBLE(session_seen, SEEN)
 DOUBLE(session_outcome, OUTCOME)
 DOUBLE(session_table, TABLE)
 DOUBLE(session_admin, ADMIN)
 DOUBLE(session_checkpoint, CHECKPOINT)
+
+void session_read(struct session *s, const struct wire_msg *m)
+{
+    REQUIRE(s->hello && (m->type == MSG_READ || m->type == MSG_READ_FRESH));
+    handled++;
+    session_result(s, m->request, FLO_OK, 0, "");
+}
 
 bool session_is_busy(const struct session *s)
 {
@@ -227,7 +234,7 @@ struct expected
 
 static bool is_counted(enum wire_type t)
 {
-    return t == MSG_OPEN || t == MSG_INIT || t == MSG_WAIT || t == MSG_READ ||
+    return t == MSG_OPEN || t == MSG_INIT || t == MSG_WAIT || t == MSG_READ || t == MSG_READ_FRESH || t == MSG_SEEN ||
            t == MSG_OUTCOME || t == MSG_TABLE || t == MSG_ADMIN || t == MSG_CHECKPOINT;
 }
 

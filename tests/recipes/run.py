@@ -93,18 +93,16 @@ class Recipe:
 
     @classmethod
     def make_application(cls, change=str):
-        """A comment "PRINTED 2" in its files stands for that example of the page, and "SYNC" for its call."""
+        """A comment "PRINTED 2" in its files stands for that example of the page."""
         def example(found):
             return change(printed(cls.heading)[int(found[1]) - 1])
-        sync = re.search(rf"^\| {cls.heading} \|.*`(.*flotilla_sync.*)` \|$", PAGE, re.M)[1]
         folder = pathlib.Path(harness.make_directory())
         shutil.copytree(HERE / "apps" / cls.name(), folder, dirs_exist_ok=True)
         for workers in HERE.glob("apps/workers.*"):
             shutil.copy(workers, folder)
         for path in folder, *folder.rglob("*"):
             if path.is_file():
-                text = re.sub(r"(?:#|//) SYNC", sync, path.read_text())
-                path.write_text(re.sub(r"(?:#|//) PRINTED (\d)", example, text))
+                path.write_text(re.sub(r"(?:#|//) PRINTED (\d)", example, path.read_text()))
             os.chown(path, NOBODY, NOBODY)
         if cls.build:
             cls.succeed(folder, "sh", "-c", cls.build)

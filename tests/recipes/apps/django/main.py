@@ -27,7 +27,6 @@ if sys.argv[1] == "migrate":  # those of auth rebuild tables
     call_command("migrate", verbosity=0)
     print("Django", django.__version__)
 else:
-    # SYNC
     Counter.objects.get()
     connection.close()
     workers.count(increment)

@@ -51,8 +51,7 @@ func main() {
 		fmt.Println(runtime.Version())
 		return
 	}
-	// SYNC
-	if err != nil {
+	if err = db.Ping(); err != nil {
 		panic(err)
 	}
 	var times int

@@ -14,7 +14,6 @@ $app->bootstrapWith([Bootstrap\LoadConfiguration::class, Bootstrap\RegisterFacad
 if ($argv[1] === 'migrate') {
     $app['migration.repository']->createRepository();
     $app['migrator']->run(['migrations']);
-    // SYNC
     exit("Laravel {$app->version()}, PHP " . PHP_VERSION . "\n");
 }
 count_with(function () {

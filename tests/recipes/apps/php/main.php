@@ -9,7 +9,6 @@ function connect(): PDO
 
 if ($argv[1] === 'migrate') {
     $db = connect();
-    // SYNC
     $db->exec('CREATE TABLE counter(id INTEGER PRIMARY KEY, n INTEGER)');
     exit('PHP ' . PHP_VERSION . "\n");
 }

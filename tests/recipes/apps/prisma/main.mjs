@@ -17,7 +17,6 @@ if (process.argv[2] === "migrate") {
   await prisma.$executeRaw`CREATE TABLE counter(id INTEGER PRIMARY KEY, n INTEGER)`;
   console.log(`Prisma ${Prisma.prismaVersion.client}, Node ${process.versions.node}`);
 } else {
-  // SYNC
   await prisma.counter.findFirst();
   console.log("ready");
   const times = Number(readFileSync(0, "utf8"));

@@ -32,7 +32,6 @@ if ARGV[0] == "migrate"
   ActiveRecord::MigrationContext.new("db/migrate").migrate
   puts "Rails #{Rails.version}, sqlite3 #{SQLite3::VERSION}"
 else # two forked processes of two threads, as Puma has them
-  # SYNC
   Counter.first
   ActiveRecord::Base.connection_pool.disconnect!
   $stdout.syswrite "ready\n"

@@ -32,7 +32,6 @@ public class Main {
             return;
         }
         var transaction = new TransactionTemplate(new DataSourceTransactionManager(source));
-        // SYNC
         jdbc.queryForObject("SELECT n FROM counter", Integer.class);
         System.out.println("ready");
         int times = new Scanner(System.in).nextInt();

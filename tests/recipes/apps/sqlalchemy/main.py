@@ -26,7 +26,6 @@ if sys.argv[1] == "migrate":
     print("SQLAlchemy", sqlalchemy.__version__)
 else:
     with orm.Session(engine) as session:
-        # SYNC
         session.scalar(text("SELECT n FROM counter"))
     engine.dispose()
     workers.count(increment)
