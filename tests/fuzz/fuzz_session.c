@@ -200,7 +200,6 @@ void session_read(struct session *s, const struct wire_msg *m)
 {
     REQUIRE(s->hello && (m->type == MSG_READ || m->type == MSG_READ_FRESH));
     handled++;
-    session_result(s, m->request, FLO_OK, 0, "");
 }
 
 bool session_is_busy(const struct session *s)
