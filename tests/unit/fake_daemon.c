@@ -25,6 +25,7 @@
 
 #include "core/clock.h"
 #include "core/error.h"
+#include "core/read_page.h"
 #include "core/fence.h"
 #include "core/wire.h"
 
@@ -52,6 +53,18 @@ void fake_free(struct fake *f)
     close(control_fd);
 }
 
+/* There is no cluster that a read could be behind. */
+static void set_read_local(const char *dir)
+{
+    int fd;
+    struct read_page *page = read_page_take(dir, &fd);
+
+    assert(page != NULL);
+    page->is_local = true;
+    munmap(page, sizeof *page);
+    close(fd);
+}
+
 pid_t fake_start(struct fake *f, const char *dir)
 {
     char fd[16];
@@ -59,6 +72,7 @@ pid_t fake_start(struct fake *f, const char *dir)
     int i;
 
     f->ready = 0;
+    set_read_local(dir);
     snprintf(fd, sizeof fd, "%d", control_fd);
     pid = fork();
     if (pid == 0) {

@@ -40,6 +40,7 @@ int setup(void **state)
     f->n->peers->node = f->n;
     f->n->upkeep->node = f->n;
     read_index_init(f->n->read_index, f->n);
+    f->n->read_lease->node = f->n;
     assert_int_equal(db_create(f->n, "app", &f->db), FLO_OK);
     run_all(f->db);
     assert_int_equal(f->db->state, DB_IS_GOOD);

@@ -207,6 +207,7 @@ static void test_readers_do_not_see_it_go_back(void **state)
     load_extension();
     assert_int_equal(sqlite3_open(path, &db), SQLITE_OK);
     sqlite3_busy_timeout(db, 200);
+    run(db, SQLITE_OK, "PRAGMA flotilla_read = local");
     leader.committed = leader.files.txid + 1;
     run(db, SQLITE_BUSY, "BEGIN IMMEDIATE");
     assert_true(leader.asked_for_pages > 0);
