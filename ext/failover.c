@@ -742,8 +742,12 @@ int failover_read(struct replicated *r, uint64_t txid, int64_t deadline)
 int failover_seen(struct replicated *r, struct wire_msg *m, int64_t deadline)
 {
     struct failover *s = failover_of(r);
-    int rc = s != NULL ? find_leader(s, deadline) : FLO_NOMEM;
+    int rc;
 
+    if (s == NULL || s->link.seen_txid == m->seen.txid) {
+        return s != NULL ? FLO_OK : FLO_NOMEM;
+    }
+    rc = find_leader(s, deadline);
     return rc == FLO_OK && s->link.frames.version >= WIRE_READERS_VERSION ? leader_link_ask(&s->link, m, deadline) : rc;
 }
 

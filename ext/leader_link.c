@@ -382,6 +382,7 @@ static int await_verdict(struct leader_link *g, int send_rc, int64_t deadline, u
     }
     if (is_result(&c, FLO_OK)) {
         *txid = c.answer.result.txid;
+        g->seen_txid = strcmp(c.answer.result.text, WIRE_IS_SEEN) == 0 ? *txid : 0;
         return FLO_OK;
     }
     rc = refused(g, &c.answer);
