@@ -132,7 +132,7 @@ static bool is_replica(const struct replicated *r)
 }
 
 /* The cluster need not know a database that nobody has written to, or that is not adopted yet. */
-static int confirm_within(struct replicated *r, bool by_lease, int ms, wire_str why)
+int lock_confirm_within(struct replicated *r, bool by_lease, int ms, wire_str why)
 {
     int rc;
 
@@ -147,7 +147,7 @@ static int confirm_within(struct replicated *r, bool by_lease, int ms, wire_str 
 
 int lock_sync(struct replicated *r, int ms)
 {
-    return confirm_within(r, false, ms, (wire_str){""});
+    return lock_confirm_within(r, false, ms, (wire_str){""});
 }
 
 /* Without its daemon, a transaction does not know whether it still has the write lock. */
@@ -175,7 +175,7 @@ static int confirm_in_time(struct replicated *r)
     int ms = lock_busy_timeout(r), rc;
     wire_str why = "";
 
-    rc = ms >= 0 ? confirm_within(r, level == READ_FRESH, ms, why) : FLO_BUSY;
+    rc = ms >= 0 ? lock_confirm_within(r, level == READ_FRESH, ms, why) : FLO_BUSY;
     if (rc == FLO_OK || is_interrupted(r)) {
         return rc == FLO_OK ? SQLITE_OK : SQLITE_INTERRUPT;
     }
@@ -251,7 +251,7 @@ static int confirm_read(struct replicated *r)
     if (!may_load_schema && !asks_us_only(r)) {
         return confirm_in_time(r);
     }
-    if (confirm_within(r, fresh_level(r) == READ_FRESH, SHORT_TIMEOUT_MS, (wire_str){""}) == FLO_OK) {
+    if (lock_confirm_within(r, fresh_level(r) == READ_FRESH, SHORT_TIMEOUT_MS, (wire_str){""}) == FLO_OK) {
         return SQLITE_OK;
     }
     r->snapshot = may_load_schema ? ONLY_FOR_SCHEMA : ONLY_FOR_OUR_TABLES;
