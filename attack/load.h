@@ -97,7 +97,7 @@ struct load_record
     bool resolved;       /* was unknown, until it was asked about */
     bool missed;         /* a delete by SQL, or an update by HTTP, that found
                           * no row */
-    bool local;          /* a read that may be behind */
+    bool local;          /* a read that need not be linearizable */
 };
 
 /* One client's part of the shared memory. */

@@ -8,7 +8,7 @@
  *   pages        … and their files hold the same pages; up to PAGES_BYTES_MAX
  *   register     every row is a register: what was acknowledged is there, on
  *                every node, what was not is not, and the reads agree with
- *                some order of the writes (attack/history/register.c)
+ *                some order of the writes and are fresh (attack/history/register.c)
  *   counter      what was added once is there once (attack/history/counter.c)
  *
  * The last reads are made by plain SQLite without the extension, in one
@@ -340,8 +340,7 @@ static void write_doubt(FILE *f, unsigned client, uint64_t op,
 }
 
 /* A delete that found no row has seen that, no more: nothing was committed. */
-static void write_record(FILE *f, unsigned client, uint64_t op,
-                         const struct load_record *r)
+static void write_record(FILE *f, unsigned client, uint64_t op, const struct load_record *r, const char *level)
 {
     bool ended = r->end_ns != 0;
     bool reads = r->verb == LOAD_READ || r->missed;
@@ -353,8 +352,7 @@ static void write_record(FILE *f, unsigned client, uint64_t op,
     } else {
         write_value(f, r->key, reads ? "read" : "write", r->value);
     }
-    fprintf(f, "%s}\n", reads && (r->local || r->missed) ? ", \"local\": true"
-                                                         : "");
+    fprintf(f, "%s}\n", reads && (r->local || r->missed) ? level : "");
     if (r->doubt_ns != 0) {
         write_doubt(f, client, op, r, written_by(client, op, r));
     }
@@ -457,12 +455,31 @@ static void write_last_reads(FILE *f, const struct load *d,
     free(keys);
 }
 
-static void write_history(FILE *f, const struct load *d,
-                          const struct load_rows *rows)
+/* Does a node say that its setting `read` allows old data? */
+static bool reads_locally(const struct load *d)
 {
+    struct fetch f[MEMBERS_MAX];
+    bool is_local = false;
+
+    targets_ask(&d->t, "/_raft/config", f);
+    for (unsigned i = 0; i < d->t.n; i++) {
+        for (size_t k = 0; k < json_array_size(json_at(f[i].json, "settings")); k++) {
+            json_t *s = json_array_get(json_at(f[i].json, "settings"), k);
+
+            is_local |= !strcmp(json_text(s, "name", ""), "read") && !strcmp(json_text(s, "value", ""), "local");
+        }
+    }
+    targets_forget(&d->t, f);
+    return is_local;
+}
+
+static void write_history(FILE *f, const struct load *d, const struct load_rows *rows)
+{
+    const char *level = reads_locally(d) ? ", \"local\": true" : ", \"fresh\": true";
+
     for (unsigned i = 0; i < d->plan->clients; i++) {
         for (uint64_t k = 0; k < d->shared->result[i].n; k++) {
-            write_record(f, i + 1, k + 1, &d->shared->result[i].records[k]);
+            write_record(f, i + 1, k + 1, &d->shared->result[i].records[k], level);
         }
     }
     write_last_reads(f, d, rows);

@@ -140,7 +140,7 @@ static size_t began_by(const struct sums *s, int64_t at)
 static void check_read(const struct history *h, struct verdict *v,
                        const struct sums *s, const struct operation *op)
 {
-    size_t certain = op->local ? 0 : ended_before(s, op->start_ns);
+    size_t certain = op->local && !op->fresh ? 0 : ended_before(s, op->start_ns);
     size_t began = began_by(s, op->end_ns);
     int64_t lowering = s->lowering[began] + s->certain_raising[certain];
     int64_t raising = s->raising[began] + s->certain_lowering[certain];

@@ -89,13 +89,13 @@ static int parse_envelope(struct history *h, struct operation *op)
     const char *outcome;
     json_t *txid = NULL;
     json_error_t e;
-    int local = 0;
+    int local = 0, fresh = 0;
 
     if (json_unpack_ex(op->fields, &e, 0,
-                       "{s:I,s:I,s:s,s:I,s?I,s:s,s?I,s?b,s?o}", "process",
+                       "{s:I,s:I,s:s,s:I,s?I,s:s,s?I,s?b,s?b,s?o}", "process",
                        &process, "op", &number, "kind", &op->kind, "start_ns",
                        &start, "end_ns", &end, "outcome", &outcome, "node",
-                       &node, "local", &local, "txid", &txid) != 0) {
+                       &node, "local", &local, "fresh", &fresh, "txid", &txid) != 0) {
         return refuse(h, FLO_INVALID, op->file, op->line, "%s", e.text);
     }
     if (!parse_outcome(outcome, &op->outcome)) {
@@ -116,7 +116,8 @@ static int parse_envelope(struct history *h, struct operation *op)
     op->process = (uint64_t)process;
     op->number = (uint64_t)number;
     op->node = (unsigned)node;
-    op->local = local != 0;
+    op->local = local != 0 || fresh != 0;
+    op->fresh = fresh != 0;
     op->start_ns = start;
     op->end_ns = op->outcome == OUTCOME_UNKNOWN ? HISTORY_NEVER : end;
     return FLO_OK;
@@ -254,7 +255,7 @@ static char *own_fields(const struct operation *op)
 {
     static const char *const envelope[] = {"process", "op",   "kind",
                                            "start_ns", "end_ns", "outcome",
-                                           "node",    "txid", "local"};
+                                           "node",    "txid", "local", "fresh"};
     json_t *copy = must(json_copy(op->fields));
     char *s;
 
@@ -292,7 +293,7 @@ char *history_describe(const struct history *h, const struct operation *op)
     } else {
         fprintf(f, ", %.6f to %.6f ms, ", start, end);
     }
-    fprintf(f, "%s%s", op->local ? "local, " : "", outcomes[op->outcome]);
+    fprintf(f, "%s%s", op->fresh ? "fresh, " : op->local ? "local, " : "", outcomes[op->outcome]);
     if (op->has_txid) {
         fprintf(f, ", txid %" PRIu64, op->txid);
     }

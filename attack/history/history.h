@@ -23,6 +23,7 @@
  *              be behind. It is exempt from real time (what ended before it
  *              began is seen by it), but not from the order in which one
  *              process uses one node, and what it sees must have existed
+ *   fresh      optional: like local, but it sees the writes that ended before it began
  *
  * The fields of each kind stand at the head of its checker:
  *
@@ -57,7 +58,7 @@ struct operation
     int64_t end_ns; /* HISTORY_NEVER if the outcome is unknown */
     enum outcome outcome;
     unsigned node; /* 0: not told */
-    bool local;
+    bool local, fresh; /* a fresh read is also local */
     bool has_txid;
     uint64_t txid;
     json_t *fields; /* the whole line; owned by the history */

@@ -165,6 +165,7 @@ static int add_txn(struct la *a, const struct operation *op)
                 i);
         }
     }
+    a->txns[a->n_txns - 1].appends = a->n_appends != n_appends;
     a->txns[a->n_txns - 1].local = op->local && a->n_appends == n_appends;
     return FLO_OK;
 }

@@ -180,15 +180,15 @@ static int by_end(const void *x, const void *y)
 /* A sweep over beginnings and ends. The frontier holds what has ended and
  * precedes nothing else that has ended; a transaction that begins comes after
  * each of them, and when it ends it replaces those. So it never has more than
- * as many as ran at once. */
-static void depend_by_time(struct la *a)
+ * as many as ran at once. Fresh reads have a sweep of their own, in which only writes end. */
+static void depend_by_time(struct la *a, bool of_fresh)
 {
     struct txn **ends = mem_zero(a->n_txns, sizeof *ends);
     uint32_t *frontier = mem_zero(a->n_txns, sizeof *frontier);
     size_t n_ends = 0, n_frontier = 0, e = 0;
 
     for (size_t i = 0; i < a->n_txns; i++) {
-        if (a->txns[i].op->outcome == OUTCOME_OK) {
+        if (a->txns[i].op->outcome == OUTCOME_OK && (!of_fresh || a->txns[i].appends)) {
             ends[n_ends++] = &a->txns[i];
         }
     }
@@ -211,7 +211,7 @@ static void depend_by_time(struct la *a)
             n_frontier = ends[e]->local ? n_frontier : kept;
             frontier[n_frontier++] = (uint32_t)(ends[e] - a->txns);
         }
-        for (size_t j = 0; t->committed && !t->local && j < n_frontier; j++) {
+        for (size_t j = 0; t->committed && (of_fresh ? t->op->fresh : !t->local) && j < n_frontier; j++) {
             depend(a, frontier[j], (uint32_t)i, REALTIME, 0);
         }
     }
@@ -227,6 +227,7 @@ void la_make_graph(struct la *a)
     }
     depend_by_reads(a);
     depend_by_process(a);
-    depend_by_time(a);
+    depend_by_time(a, false);
+    depend_by_time(a, true);
     graph_index(&a->g);
 }

@@ -51,7 +51,7 @@ struct txn
 {
     const struct operation *op;
     bool committed;
-    bool local;
+    bool local, appends;
     size_t first_read, n_reads;
 };
 

@@ -21,8 +21,8 @@
  * any time, or never. One whose value nobody can have noticed is left out
  * first: it could only get in the way.
  *
- * Local reads may be old, so they are not searched for; each must return a
- * value that some write before its end may have written, or null.
+ * Local and fresh reads are not searched for; each must return a value that some write before its end may have
+ * written, or null. For a fresh read, no other write lies wholly between that one and the read.
  *
  * An explanation is made smaller: reads, and writes whose value no other
  * operation saw (a cas, too), are left out as long as the rest is still
@@ -434,15 +434,18 @@ static void check_local_read(const struct history *h, struct verdict *v,
                              const struct reg_op *ops, uint32_t n,
                              const struct reg_op *r)
 {
-    for (uint32_t i = 0; i < n; i++) {
-        if (ops[i].f != READ && ops[i].swapped && ops[i].value == r->value &&
-            ops[i].op->start_ns <= r->op->end_ns) {
-            return;
+    int64_t written = r->value == NOTHING ? -1 : INT64_MIN, overwritten = -1; /* the last end; the last start */
+
+    for (const struct reg_op *w = ops; w < ops + n && w->op->start_ns <= r->op->end_ns; w++) {
+        if (w->f != READ && w->swapped) {
+            written = w->value == r->value && w->op->end_ns > written ? w->op->end_ns : written;
+            overwritten = r->op->fresh && w->op->end_ns < r->op->start_ns ? w->op->start_ns : overwritten;
         }
     }
-    if (r->value != NOTHING) {
-        verdict_op(v, h, r->op, "garbage read",
-                   "no write explains what this local read returned");
+    if (written == INT64_MIN) {
+        verdict_op(v, h, r->op, "garbage read", "no write explains what this read returned");
+    } else if (written < overwritten) {
+        verdict_op(v, h, r->op, "stale read", "this read missed a write that had ended before it began");
     }
 }
 

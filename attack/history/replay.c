@@ -518,14 +518,14 @@ static void report_order(struct replay *r, const char *anomaly,
 
 /* The order of ends is walked beside that of beginnings; newest is the furthest
  * position that had ended before. */
-static void check_time(struct replay *r)
+static void check_time(struct replay *r, bool of_fresh)
 {
     const struct operation **ends = mem_zero(r->h->n, sizeof *ends);
     const struct operation *newest = NULL;
     size_t n_ends = 0, e = 0;
 
     for (size_t i = 0; i < r->h->n; i++) {
-        if (has_position(&r->h->ops[i])) {
+        if (has_position(&r->h->ops[i]) && !(of_fresh && read_only(&r->h->ops[i]))) {
             ends[n_ends++] = &r->h->ops[i];
         }
     }
@@ -540,8 +540,7 @@ static void check_time(struct replay *r)
                 newest = ends[e];
             }
         }
-        if (newest == NULL || !has_position(op) ||
-            (op->local && read_only(op))) {
+        if (newest == NULL || !has_position(op) || (of_fresh ? !op->fresh : op->local && read_only(op))) {
             continue;
         }
         if (op->txid < newest->txid ||
@@ -747,7 +746,8 @@ static void open_database(struct replay *r)
 
 static void judge(struct replay *r)
 {
-    check_time(r);
+    check_time(r, false);
+    check_time(r, true);
     check_sessions(r);
     if (find_duplicates(r)) {
         return; /* there is no chain to run */

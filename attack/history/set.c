@@ -179,7 +179,7 @@ static void check_read(const struct history *h, struct verdict *v,
             s->shown[e] = s->n_reads;
         }
     }
-    for (size_t i = 0; i < s->n && (final || !read->local); i++) {
+    for (size_t i = 0; i < s->n && (final || !read->local || read->fresh); i++) {
         if (s->shown[i] != s->n_reads &&
             s->elements[i].op->end_ns < read->start_ns &&
             s->elements[i].op->outcome == OUTCOME_OK) {

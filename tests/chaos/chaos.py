@@ -256,7 +256,7 @@ def history_lines(path):
 
 def interrupted(op):
     """A read that never ended did nothing."""
-    if op.get("f") == "read" or op.get("local") or op.get("read_only"):
+    if op.get("f") == "read" or op.get("local") or op.get("fresh") or op.get("read_only"):
         op["outcome"], op["end_ns"] = "failed", op["start_ns"]
     return op
 
@@ -489,9 +489,9 @@ class Run:
                       lambda d=database: harness.converged(self.cluster, d))
 
     def last_reads(self):
-        """Of everything, on every node: local, and once linearizable."""
+        """Of everything, on every node: fresh, and once linearizable."""
         for node in self.cluster:
-            self.read_all(node, {"local": True}, "")
+            self.read_all(node, {"fresh": True}, "")
         self.read_all(self.cluster[1], {}, "linearizable")
 
     def read_all(self, node, how, level):

@@ -95,10 +95,12 @@ class Workload:
         return turn * count + self.rng.randrange(count)
 
     def reader(self):
-        """(connection, fields): a linearizable read, or more often a local one."""
-        if self.rng.random() < 0.25:
-            return self.linear, {}
-        return self.db, {"local": True}
+        """(connection, fields): a read with default settings, or a linearizable or local one."""
+        level = self.rng.choice(["default", "default", "linearizable", "local"])
+        if level == "default":
+            return self.db, {"fresh": True}
+        self.linear.execute(f"PRAGMA flotilla_read = {level}")
+        return self.linear, {"local": True} if level == "local" else {}
 
     def read(self, kind, fields, run):
         """A transaction that only reads; run(connection) gives fields."""
@@ -241,7 +243,7 @@ class Registers(Workload):
             self.cas(key, self.value())
 
     def cas(self, key, value):
-        """Expects what a local read shows, which may be old."""
+        """Expects what a read shows, which may be old by then."""
         try:
             expected = self.get(self.db, key)
         except sqlite3.Error:

@@ -410,6 +410,29 @@ static void test_register_invalid(void **state)
         {4, 5, OK, "'local': true, " R(9)});
 }
 
+#define FRESH "'fresh': true, "
+
+/* A fresh read sees every write that has ended. Of one that has not, it may see less than an earlier read. */
+static void test_fresh_reads(void **state)
+{
+    (void)state;
+    REG("stale read", {0, 1, OK, W(1)}, {2, 3, OK, FRESH R(null)});
+    REG("stale read", {0, 1, OK, W(1)}, {2, 3, OK, W(2)}, {4, 5, OK, FRESH R(1)});
+    REG("stale read", {0, 1, OK, W(1)}, {2, 3, OK, CAS(1, 2)}, {4, 5, OK, FRESH R(1)});
+    REG("stale read", {0, 1, OK, W(1)}, {2, 3, OK, W(null)}, {4, 5, OK, W(2)}, {6, 7, OK, FRESH R(null)});
+    REG("garbage read", {0, 1, OK, FRESH R(1)}, {2, 3, OK, W(1)});
+    REG("valid", {0, 1, OK, W(1)}, {2, 3, OK, W(null)}, {4, 5, OK, FRESH R(null)});
+    REG("valid", {0, 9, OK, W(1)}, {1, 2, OK, R(1)}, {3, 4, OK, FRESH R(null)});
+    REG("valid", {0, 1, UNKNOWN, W(1)}, {2, 3, OK, FRESH R(1)}, {4, 5, OK, FRESH R(null)});
+    REG("valid", {0, 1, UNKNOWN, W(1)}, {2, 3, OK, W(2)}, {4, 5, OK, FRESH R(1)});
+    REG("valid", {0, 2, OK, W(1)}, {2, 3, OK, FRESH R(null)}, {4, 5, FAILED, FRESH R(null)});
+
+    LA("G-single-realtime", {0, 1, OK, T("['append','x',1]")}, {2, 3, OK, T("['r','x',[1]]")},
+       {4, 5, OK, FRESH T("['r','x',[]]")});
+    LA("valid", {0, 9, OK, T("['append','x',1]")}, {2, 3, OK, T("['r','x',[1]]")},
+       {4, 5, OK, FRESH T("['r','x',[]]")});
+}
+
 static void test_register_undecided(void **state)
 {
     (void)state;
@@ -465,6 +488,9 @@ static void test_replay_valid(void **state)
         {4, 5, OK, SELECT(2, "[7]")}, {4, 5, OK, INSERT(3, 8)},
         {6, 7, OK, SELECT(3, "[7],[8]")},
         {8, 9, OK, "'local': true, " SELECT(1, "")});
+    SQL("valid", {0, 1, OK, CREATE}, {2, 9, OK, INSERT(2, 7)}, {3, 4, OK, SELECT(2, "[7]")},
+        {5, 6, OK, FRESH SELECT(1, "")});
+    SQL("real time", {0, 1, OK, CREATE}, {2, 3, OK, INSERT(2, 7)}, {5, 6, OK, FRESH SELECT(1, "")});
     /* Values of all types; an error that the client was told, too. */
     SQL("valid", {0, 1, OK, CREATE},
         {2, 3, OK,
@@ -772,6 +798,7 @@ int main(void)
         cmocka_unit_test(test_list_append_process),
         cmocka_unit_test(test_register_valid),
         cmocka_unit_test(test_register_invalid),
+        cmocka_unit_test(test_fresh_reads),
         cmocka_unit_test(test_register_undecided),
         cmocka_unit_test(test_register_small_explanation),
         cmocka_unit_test(test_replay_valid),
