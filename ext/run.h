@@ -117,6 +117,9 @@ struct run_methods
 
     /* Is the transaction that has the write lock committed? */
     bool (*has_committed)(struct replicated *r);
+
+    /* Wait until a read is fresh. *has_moved: the wal-index has changed meanwhile. */
+    int (*confirm)(struct replicated *r, int ms, bool *has_moved);
 };
 
 /* sqlite3_file_control() with this fills in the rest. Before the connection has read. */

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "core/buf.h"
+#include "core/error.h"
 
 #define PAGE_SIZE_LIKELY 4096 /* SQLite's default; the program's own shows only at COMMIT */
 #define COPY_BYTES 65536
@@ -208,6 +209,21 @@ static int commit_first(struct replicated *r, int fd, int64_t size)
     return rc;
 }
 
+static int confirm(struct replicated *r, int ms, bool *has_moved)
+{
+    uint8_t before[INDEX_HEADER];
+    wire_str why = "";
+    int rc;
+
+    index_copy(&(struct index){.seen = r->index.shared}, before);
+    rc = lock_confirm_within(r, true, ms, why);
+    *has_moved = r->index.shared != NULL && !index_is_published(&r->index, before);
+    if (rc != FLO_OK) {
+        replicated_error(r, 0, "a fresh read could not be confirmed: %.110s", why[0] != '\0' ? why : flo_strerror(rc));
+    }
+    return rc == FLO_OK ? SQLITE_OK : SQLITE_BUSY;
+}
+
 static int fence(struct replicated *r, uint64_t *serial)
 {
     *serial = r->fence_serial;
@@ -228,10 +244,11 @@ int run_control(struct replicated *r, struct run_control *c)
 {
     static const struct run_methods methods = {
         open_file, lock, unlock, reserve, lapse, write_wal, commit_first, fence, error,
-        checkpoint, frames, has_committed};
+        checkpoint, frames, has_committed, confirm};
 
     client_disconnect(&r->client); /* HELLO names the program */
     r->client.program = c->pid;
+    r->level = READ_LOCAL; /* its own reads are not the program's */
     c->methods = &methods;
     c->r = r;
     return SQLITE_OK;

@@ -2,8 +2,8 @@
  *
  *   -shm   write lock    the cluster's. SQLite holds a mutex meanwhile that the process's readers
  *                        want, so another writer is not waited for: the program hears "busy"
- *          read lock     the kernel's. After "busy", the next one first queues for the write
- *                        lock, so that the next attempt has a fresh snapshot and succeeds
+ *          read lock     the kernel's, once the read is fresh. After "busy", the next one first queues for
+ *                        the write lock, so that the next attempt has the newest snapshot and succeeds
  *          others        those of a checkpoint (checkpoint.c); else busy
  *   -wal   write         done by the extension. The last one of a transaction is its commit
  *          sync          nothing: raft's log is the durable copy
@@ -22,6 +22,7 @@
 #include "runner/advice.h"
 #include "runner/handlers.h"
 #include "runner/origin.h"
+#include "runner/read_pass.h"
 #include "runner/session.h"
 
 static bool is_empty(const char *path)
@@ -34,7 +35,7 @@ static bool is_empty(const char *path)
 static bool is_read_mark(const struct request *q)
 {
     return q->op == OP_LOCK && q->lock.l_start >= SHM_READ_FIRST &&
-           q->lock.l_start <= SHM_READ_LAST + 1 && q->lock.l_len == 1 &&
+           q->lock.l_start <= SHM_IN_USE && q->lock.l_len == 1 &&
            !SHM_IS_BACKFILL(&q->lock);
 }
 
@@ -192,10 +193,14 @@ static int refuse_exclusive(struct session *s, struct call *c, int fd)
 
 /* A reader's lock on an empty file would be in the way when the daemon writes to it. So would one on
  * a file that was filled since, until that is adopted. */
-static int64_t lock_db_to_read(struct session *s, struct call *c)
+static int64_t lock_db_to_read(struct session *s, struct call *c, const struct request *q)
 {
     bool was_empty = s->was_empty;
 
+    if (q->lock.l_start == DB_SHARED && !s->first.is_reserved && is_empty(s->path) &&
+        read_pass_of((pid_t)c->n.pid, q->fd) != READ_PASSES && !session_confirm(s, c)) {
+        return -EAGAIN;
+    }
     s->was_empty = is_empty(s->path);
     if (was_empty && !s->was_empty) {
         call_may_wait(c);
@@ -215,7 +220,7 @@ static int64_t lock_db(struct session *s, struct call *c, const struct request *
         return GO_ON;
     }
     if (q->lock.l_type == F_RDLCK) {
-        return lock_db_to_read(s, c);
+        return lock_db_to_read(s, c, q);
     }
     if (q->lock.l_start != DB_RESERVED) {
         checkpoint_at_close(s, c);
@@ -349,6 +354,37 @@ static struct session *session_for(struct call *c, const struct request *q, enum
     return s;
 }
 
+/* The answer to a shared lock on a read mark, as far as freshness goes. */
+static int64_t admit_read(struct call *c, int fd)
+{
+    enum read_pass pass = read_pass_of((pid_t)c->n.pid, fd);
+    int64_t answer = GO_ON;
+    char path[PATH_MAX];
+    struct session *s;
+
+    if (pass == READ_PASSES) {
+        return GO_ON;
+    }
+    if (call_file_of(c, fd, path) && file_kind(path) == FILE_SHM) {
+        advise(path, ADVICE_REMOVED);
+        return -ESTALE;
+    }
+    s = file_kind(path) == FILE_SHM ? session_get(c, path, false, &answer) : NULL;
+    if (s == NULL) {
+        return answer;
+    }
+    if (s->db != NULL && pass == READ_NEEDS_ROUND_TRIP) {
+        session_enter(s, c);
+        answer = session_confirm(s, c) ? GO_ON : -EAGAIN;
+        pthread_mutex_unlock(&s->mutex);
+    } else {
+        s->retrier = 0;
+    }
+    s->read_at = s->db != NULL ? fd : -1;
+    session_put(s);
+    return origin_is_replaced(c, fd, path) ? -ESTALE : answer;
+}
+
 int64_t files_serve(struct call *c)
 {
     int64_t answer = GO_ON;
@@ -360,6 +396,13 @@ int64_t files_serve(struct call *c)
 
     if (rc != 0) {
         return rc;
+    }
+    if (is_read_mark(&q) && q.lock.l_type == F_RDLCK &&
+        (q.lock.l_start == SHM_IN_USE || (answer = admit_read(c, q.fd)) != GO_ON)) {
+        read_pass_forget(q.fd);
+    }
+    if (answer != GO_ON) {
+        return answer;
     }
     sets_mark = is_read_mark(&q) && q.lock.l_type == F_WRLCK;
     if (is_read_mark(&q) && !sets_mark && (sessions_wanting_lock == 0 || request_unlocks(&q))) {

@@ -20,6 +20,7 @@
 #define SHM_WRITE 120
 #define SHM_READ_FIRST 123
 #define SHM_READ_LAST 127
+#define SHM_IN_USE 128 /* is locked whenever SQLite has opened the file */
 /* No reader's lock: with it, a checkpoint would write to the database file. */
 #define SHM_IS_BACKFILL(l) ((l)->l_type == F_WRLCK && (l)->l_start == SHM_READ_FIRST)
 

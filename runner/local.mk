@@ -1,6 +1,7 @@
 # `flotilla run`, which is part of cli/flotilla, and the library that it preloads.
 
-file_op_sources = runner/file_op.c runner/file_op.h runner/file_op_spawn.c runner/written.c runner/written.h
+file_op_sources = runner/file_op.c runner/file_op.h runner/file_op_spawn.c runner/written.c runner/written.h \
+    runner/read_pass.c runner/read_pass.h
 runner_sources = $(file_op_sources) runner/paths.c \
     runner/agent.c runner/agent.h runner/agent_move.c runner/agent_node.c \
     runner/advice.c runner/advice.h runner/first.c runner/first.h \
@@ -28,5 +29,5 @@ runner_flotilla_run_so_LDADD = runner/libpreload.a
 # What it does not export.
 noinst_LIBRARIES += runner/libpreload.a
 runner_libpreload_a_SOURCES = $(file_op_sources) core/db_name.c core/db_place.c core/plain_text.c \
-    core/clock.c core/fileio.c core/posfile.c core/wal.c
+    core/clock.c core/fileio.c core/posfile.c core/wal.c core/dirfile.c core/read_page.c core/this_process.c
 runner_libpreload_a_CFLAGS = $(WARN_CFLAGS) $(XXHASH_CFLAGS) -fPIC -ffunction-sections -Wp,-U_FORTIFY_SOURCE

@@ -1,8 +1,8 @@
 /* flotilla-run.so, which `flotilla run` preloads into every process of the program.
  *
  *   - before the shared libsqlite3 opens its first connection, it gets the extension
- *   - for any other SQLite, read locks go past the supervisor: all but the first one after a
- *     write lock (files.c)
+ *   - for any other SQLite, read locks go past the supervisor if they are fresh (read_pass.h), but not the
+ *     first one after a write lock (files.c)
  *   - calls that SQLite does not repeat after EINTR are repeated here
  *
  * It needs only what musl has, too. */
@@ -23,6 +23,7 @@
 #include <unistd.h>
 
 #include "runner/filter.h"
+#include "runner/read_pass.h"
 #include "runner/run.h"
 
 #define OLDEST_SQLITE 3037000 /* for the extension; an older one goes by seccomp */
@@ -108,18 +109,26 @@ OPENS(sqlite3_open_v2, (const char *path, sqlite3 **db, int flags, const char *v
 
 /* ---- Any other ----------------------------------------------------------------------------- */
 
+static int first_supervised = INT32_MAX;
+
 static int lock(int fd, int command, const struct flock *l)
 {
     static _Atomic bool has_written[FILTER_COUNT_MAX];
     _Atomic bool *shows_next = &has_written[(unsigned)fd % FILTER_COUNT_MAX];
     bool reads = l->l_start >= SHM_READ_FIRST && l->l_start <= SHM_READ_LAST && l->l_len == 1 &&
                  !SHM_IS_BACKFILL(l);
-    uint64_t pass = reads && (l->l_type == F_UNLCK || !*shows_next) ? FILTER_PASS : 0;
+    bool begins = reads && l->l_type == F_RDLCK && fd >= first_supervised;
+    bool passes = reads && (l->l_type == F_UNLCK || (!*shows_next && (!begins || read_pass_of(0, fd) == READ_PASSES)));
+    int rc;
 
-    if (pass == 0) {
+    if (!passes) {
         *shows_next = !reads;
     }
-    return (int)TEMP_FAILURE_RETRY(syscall(SYS_fcntl, pass << 32 | (unsigned)fd, command, l));
+    rc = (int)TEMP_FAILURE_RETRY(syscall(SYS_fcntl, (uint64_t)passes * FILTER_PASS << 32 | (unsigned)fd, command, l));
+    if (fd >= first_supervised && (l->l_start == SHM_IN_USE || (rc != 0 && begins && !passes))) {
+        read_pass_forget(fd);
+    }
+    return rc;
 }
 
 #if defined __x86_64__ || defined __aarch64__
@@ -128,6 +137,11 @@ static typeof(&fcntl) real;
 /* Not at the first call, which may be a signal handler's. */
 __attribute__((constructor)) static void find_real(void)
 {
+    const char *first = getenv(RUN_FILTER_VARIABLE);
+
+    for (first_supervised = first != NULL ? 0 : INT32_MAX; first != NULL && *first != '\0'; first++) {
+        first_supervised = (first_supervised * 10 + (*first & 15)) & UINT16_MAX; /* musl lacks C23's strtol() */
+    }
     real = FIND(RTLD_NEXT, fcntl);
 }
 

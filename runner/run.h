@@ -16,7 +16,7 @@
 #define FLOTILLA_RUNNER_RUN_H
 
 #define RUN_EXTENSION_VARIABLE "FLOTILLA_RUN_EXTENSION" /* what preload.c loads */
-#define RUN_FILTER_VARIABLE "FLOTILLA_RUN_FILTER"       /* there is a supervisor already */
+#define RUN_FILTER_VARIABLE "FLOTILLA_RUN_FILTER"       /* there is a supervisor already: its filter_first */
 #define RUN_COMMAND_VARIABLE "FLOTILLA_RUN_COMMAND"     /* run.command */
 #define RUN_AGENT_OPTION "--as-agent"
 

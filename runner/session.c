@@ -13,7 +13,10 @@
 #include "core/db_name.h"
 #include "core/db_place.h"
 #include "core/error.h"
+#include "core/process_state.h"
+#include "core/read_page.h"
 #include "runner/advice.h"
+#include "runner/read_pass.h"
 #include "runner/tether.h"
 
 #define LOOK_MS 20 /* so long the lock of a process that has died may stay */
@@ -21,6 +24,7 @@
 #define CLOSE_MS 2000    /* SQLite takes no longer to close a database */
 #define PATIENCE_MS 5000 /* for an election or a restart; once, as a busy handler asks again */
 #define AGAIN_MS 50
+#define PAUSE_MS 1000 /* between short attempts to confirm: SQLite repeats a refused read lock a hundred times */
 
 _Atomic int sessions_wanting_lock;
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -94,6 +98,28 @@ void session_reserve(struct session *s, struct call *c)
     if (s->ext.methods->reserve(s->ext.r)) {
         s->lapses_at = run_now() + RUN_LINGER_MS;
     }
+}
+
+/* If the replica moves meanwhile, SQLite finds its header old and asks again at once. To confirm that, too, would
+ * never end while others write. */
+bool session_confirm(struct session *s, struct call *c)
+{
+    bool has_moved = false, is_fresh = s->retrier == c->n.pid && run_now() < s->retry_until;
+
+    if (!is_fresh && run_now() >= s->unconfirmed_at + PAUSE_MS) {
+        int ms = s->unconfirmed_at == 0 ? PATIENCE_MS : PAUSE_MS / 4;
+
+        call_may_wait(c);
+        is_fresh = s->ext.methods->confirm(s->ext.r, ms, &has_moved) == SQLITE_OK;
+        if (!is_fresh && s->unconfirmed_at == 0) {
+            complain("%s: %s. See 'flotilla status'. With the node's setting read = local, programs read what this "
+                     "node has, which may be old", s->path, s->ext.methods->error(s->ext.r));
+        }
+        s->unconfirmed_at = is_fresh ? 0 : run_now();
+    }
+    s->retrier = is_fresh && has_moved ? c->n.pid : 0;
+    s->retry_until = run_now() + AGAIN_MS;
+    return is_fresh;
 }
 
 bool session_lock(struct session *s, struct call *c)
@@ -325,7 +351,7 @@ struct session *session_get(struct call *c, const char *path, bool opens, int64_
     *s = (struct session){.pid = (pid_t)call_number(c, "status", "\nTgid:"), .n_users = 1,
                           .is_guarded = has_preload,
                           .file = -1, .first_at = -1, .journal_at = -1, .lock_at = -1,
-                          .fence_at = -1, .refused_at = -1, .mutex = PTHREAD_MUTEX_INITIALIZER};
+                          .fence_at = -1, .refused_at = -1, .read_at = -1, .mutex = PTHREAD_MUTEX_INITIALIZER};
     snprintf(s->path, sizeof s->path, "%s", path);
     s->pidfd = (int)syscall(SYS_pidfd_open, s->pid, 0);
     *answer = s->pidfd < 0 ? -errno : tether_caller(c);
@@ -351,6 +377,22 @@ static bool has_let_go(const struct session *s)
            readlink(exe, path, sizeof path) > 0;
 }
 
+/* While a process has a read lock, its other connections can share that without a system call. */
+static void keep_lease_if_reading(struct session *s)
+{
+    char file[32], text[512], *lock;
+    int fd = s->read_at, from;
+
+    s->looked_at = run_now();
+    snprintf(file, sizeof file, "fdinfo/%d", fd);
+    process_read(s->pid, file, text, sizeof text);
+    if ((lock = strstr(text, "READ")) != NULL && sscanf(lock, "READ %*s %*s %d", &from) == 1 && from < SHM_IN_USE) {
+        (void)read_pass_of(s->pid, fd);
+        read_pass_forget(fd);
+        s->used_at = s->looked_at;
+    }
+}
+
 /* Nobody has its mutex while it has no users. */
 static bool is_over(struct session *s)
 {
@@ -359,6 +401,9 @@ static bool is_over(struct session *s)
     advise_if_not_closing(s);
     if (is_dead) {
         s->is_retired = true;
+    }
+    if (s->read_at >= 0 && run_now() - s->looked_at >= READ_WANT_MS) {
+        keep_lease_if_reading(s);
     }
     if (s->n_users > 0 || s->is_retired) {
         return s->n_users == 0;

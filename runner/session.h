@@ -24,7 +24,7 @@ struct session
     char path[PATH_MAX]; /* of the database */
     _Atomic bool is_retired; /* no call finds it any more */
     unsigned n_users;
-    int64_t used_at;
+    int64_t used_at, looked_at;
     _Atomic int64_t lapses_at; /* of a lock that is kept without the daemon; 0: none */
 
     int file;    /* O_PATH: keeps its inode number from being given to a new database */
@@ -38,6 +38,7 @@ struct session
     _Atomic int first_at, journal_at; /* the temporary files of the first transaction */
     _Atomic int lock_at;              /* the -shm that has the write lock */
     _Atomic int fence_at;
+    _Atomic int read_at;    /* the -shm of its last read */
     _Atomic int refused_at; /* was refused the exclusive lock, and has not unlocked since */
 
     pthread_mutex_t mutex; /* for the rest, and for db */
@@ -45,6 +46,9 @@ struct session
     bool commit_is_next;
     int64_t last_write_at; /* in the WAL */
     bool has_waited; /* in vain, and has not had the lock since */
+    int64_t unconfirmed_at; /* when a read last waited in vain; 0: one has been confirmed since */
+    _Atomic uint32_t retrier; /* the thread whose confirmed read begins again, */
+    int64_t retry_until;      /* before this time */
     int write_error; /* of this transaction */
     uint64_t fence_serial;
     struct first first;
@@ -73,6 +77,9 @@ void session_want_lock(struct session *s, bool wants);
 
 /* Have the write lock kept for the transaction that is about to read. */
 void session_reserve(struct session *s, struct call *c);
+
+/* Make the caller's read fresh. False: the program is to hear "busy". */
+bool session_confirm(struct session *s, struct call *c);
 
 /* Take the cluster's write lock. False: the program is to hear "busy". */
 bool session_lock(struct session *s, struct call *c);

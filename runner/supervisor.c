@@ -2,6 +2,7 @@
  * thread starts the threads that serve calls, then installs the filter, and then forks. */
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
@@ -39,7 +40,7 @@ static int64_t serve(struct call *c)
 static bool begin_to_serve(const struct keeper *k)
 {
     const struct run *run = k->run;
-    char error[512];
+    char error[512], first[16];
     bool restarts;
     int listener;
 
@@ -59,6 +60,8 @@ static bool begin_to_serve(const struct keeper *k)
     if (listener < 0) {
         return false;
     }
+    snprintf(first, sizeof first, "%d", filter_first);
+    setenv(RUN_FILTER_VARIABLE, first, 1);
     if (!restarts) {
         handlers_init(!run->is_quiet);
     }

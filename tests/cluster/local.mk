@@ -136,6 +136,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_home.py \
     tests/cluster/test_fresh_reads.py \
     tests/cluster/test_read_leases.py \
+    tests/cluster/test_fresh_run.py \
     tests/cluster/test_setlk.py \
     tests/cluster/test_compatible.py \
     tests/cluster/test_upgrade.py \
