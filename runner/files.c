@@ -354,35 +354,40 @@ static struct session *session_for(struct call *c, const struct request *q, enum
     return s;
 }
 
-/* The answer to a shared lock on a read mark, as far as freshness goes. */
+/* The answer to a shared lock on a read mark, as far as freshness goes. Old files are never fresh, but a transaction
+ * with the write lock gets a better error from its next write. */
 static int64_t admit_read(struct call *c, int fd)
 {
     enum read_pass pass = read_pass_of((pid_t)c->n.pid, fd);
-    int64_t answer = GO_ON;
     char path[PATH_MAX];
+    bool is_deleted = pass != READ_PASSES && call_file_of(c, fd, path);
+    int64_t answer = is_deleted ? -ESTALE : GO_ON;
     struct session *s;
 
-    if (pass == READ_PASSES) {
+    if (pass == READ_PASSES || file_kind(path) != FILE_SHM) {
         return GO_ON;
     }
-    if (call_file_of(c, fd, path) && file_kind(path) == FILE_SHM) {
+    if (is_deleted) {
         advise(path, ADVICE_REMOVED);
-        return -ESTALE;
     }
-    s = file_kind(path) == FILE_SHM ? session_get(c, path, false, &answer) : NULL;
+    s = is_deleted ? session_find(c, "", fd) : session_get(c, path, false, &answer);
     if (s == NULL) {
         return answer;
     }
-    if (s->db != NULL && pass == READ_NEEDS_ROUND_TRIP) {
+    if (s->db != NULL && !is_deleted && pass == READ_NEEDS_ROUND_TRIP) {
         session_enter(s, c);
         answer = session_confirm(s, c) ? GO_ON : -EAGAIN;
         pthread_mutex_unlock(&s->mutex);
     } else {
         s->retrier = 0;
+        answer = GO_ON;
     }
     s->read_at = s->db != NULL ? fd : -1;
+    if (s->db != NULL && s->lock_at != fd && origin_is_replaced(c, fd, path)) {
+        answer = -ESTALE;
+    }
     session_put(s);
-    return origin_is_replaced(c, fd, path) ? -ESTALE : answer;
+    return answer;
 }
 
 int64_t files_serve(struct call *c)

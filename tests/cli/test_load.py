@@ -202,6 +202,8 @@ class TestLoad(LoadTest):
         nodes = collections.defaultdict(set)
         for o in self.history():
             nodes[o["process"]].add(o["node"])
+        reads = [o for o in self.history() if o["f"] == "read" and o["process"] <= 8]
+        self.assertTrue(all(o.get("fresh") and "local" not in o for o in reads))
         self.assertEqual([len(nodes[client]) for client in range(1, 9)], [1] * 3 + [3] * 5)
         self.assert_all_done(report, 800)
         self.assert_valid(report, "operations", "positions", "pages", "register", "counter")
@@ -668,6 +670,15 @@ class TestUsage(harness.unittest.TestCase):
         base = pathlib.Path(harness.make_directory())
         (base / "cluster.json").write_text('{"nodes": 3, "base_port": 9}')
         return base
+
+
+class TestLocalReads(LoadTest):
+    env = {"FLOTILLA_READ": "local"}
+
+    def test_old_data_is_no_violation_where_the_nodes_allow_it(self):
+        for way in [], ["--http"]:
+            self.load("storm", "--count", "800", "--history", "h", *way, *SMALL)
+            self.assertEqual({key for o in self.history() for key in o} & {"local", "fresh"}, {"local"})
 
 
 if __name__ == "__main__":

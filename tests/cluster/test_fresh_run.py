@@ -57,20 +57,19 @@ class TestFresh(Programs, faultproxy.PartitionTest):
             name = f"{self.database}-{kind.name}"
             reader, writer = self.program(3, kind, database=name), self.program(1, kind, database=name)
             reader.do("SELECT * FROM sqlite_schema")
+            time.sleep(LAPSE)
             writer.do(f"BEGIN; CREATE TABLE t(n); {INSERT}; COMMIT")
             self.assertEqual(reader.one(COUNT), "1")
 
-    def test_a_descriptor_that_is_reused_for_a_database_that_nobody_reads(self):
-        for kind in BUNDLED, STATIC:
-            name = f"{self.database}-{kind.name}"
-            writer, reader = self.client(1, name), self.program(3, kind)
-            writer.sql("CREATE TABLE t(n)")
-            self.cluster.wait_converged(name)
-            reader.do(f".repeat 1 0.5 {COUNT}")
+    def test_a_descriptor_that_is_reused_for_a_replica_without_a_lease(self):
+        writer = self.client(1)
+        for n, kind in enumerate((BUNDLED, STATIC), 1):
+            reader = self.program(1, kind)
+            time.sleep(LAPSE)
+            reader.do(f".repeat 1 0.3 {COUNT}")
             writer.sql(INSERT)
-            reader.do(f".open {self.cluster[3].db(name)}")
-            self.assertEqual(reader.one(COUNT), "1")
-            self.assert_fresh(self.program(1, database=name), reader)
+            reader.do(f".open {self.cluster[3].db(self.database)}")
+            self.assertEqual(reader.one(COUNT), str(n))
 
     def test_a_connection_that_shares_the_lock_of_an_old_transaction(self):
         writer = self.program(1)
