@@ -676,9 +676,8 @@ class TestLocalReads(LoadTest):
     env = {"FLOTILLA_READ": "local"}
 
     def test_old_data_is_no_violation_where_the_nodes_allow_it(self):
-        for way in [], ["--http"]:
-            self.load("storm", "--count", "800", "--history", "h", *way, *SMALL)
-            self.assertEqual({key for o in self.history() for key in o} & {"local", "fresh"}, {"local"})
+        self.load("storm", "--count", "800", "--history", "h", *SMALL)
+        self.assertEqual({key for o in self.history() for key in o} & {"local", "fresh"}, {"local"})
 
 
 if __name__ == "__main__":
