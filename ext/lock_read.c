@@ -111,7 +111,7 @@ static int confirm(struct replicated *r, bool by_lease, int64_t deadline, wire_s
         }
         if (failover_has_members(r)) { /* with the write lock, the replica cannot move: see lock_sees_all */
             if (rc == FLO_IO) {
-                snprintf(why, sizeof(wire_str), "flotillad does not answer, and no majority of the nodes has stood in");
+                snprintf(why, sizeof(wire_str), "flotillad does not answer, and the other nodes have not confirmed it instead");
             }
             rc = r->write >= WRITE_CLUSTER ? FLO_OK : failover_read(r, 0, deadline);
         }

@@ -224,8 +224,8 @@ static void rest_all(struct node *n)
         return;
     }
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
-        if (lease_awaits_init(db) || (db_must_be_open(db) && !d->exits)) {
-            db_wake(db); /* a first transaction waits for its page 1, or a node for pages */
+        if (lease_awaits_init(db) || (db_must_be_open(db) && !d->exits) || db->applied.txid < db->wanted_txid) {
+            db_wake(db); /* a first transaction waits for its page 1, a node for pages, or a reader */
         } else {
             db_rest(db);
         }

@@ -127,6 +127,9 @@ static bool lacks_no_commit(const struct db *db)
 
 static void check_wait(struct session *s, struct db *db)
 {
+    bool is_elsewhere = db != NULL && (db->state == DB_IS_CLOSED || /* a guest may have the files */
+                                       (s->op_is_fresh && db->state == DB_IS_OPENING && !db_is_waking(db)));
+
     if (db == NULL && session_no_db(s) == FLO_NOTFOUND) {
         op_end(s, FLO_NOTFOUND, 0, "no such database");
     } else if (db != NULL &&
@@ -135,10 +138,10 @@ static void check_wait(struct session *s, struct db *db)
         op_end(s, FLO_OK, db->applied.txid, "");
     } else if (db != NULL && s->op_is_fresh && lacks_no_commit(db)) {
         op_end(s, FLO_OK, db->applied.txid, "");
-    } else if (db != NULL && db->state == DB_IS_CLOSED) {
-        op_end(s, FLO_SHUTDOWN, 0, "this node is draining");
-    } else if (db != NULL && s->op_is_fresh && db->state == DB_IS_OPENING && !db_is_waking(db)) {
-        op_end(s, FLO_SHUTDOWN, 0, "this node cannot open its files");
+    } else if (is_elsewhere && s->op_is_fresh && session_role(s, s->op_db) < ROLE_WRITE) {
+        db->wanted_txid = s->op_txid; /* this user cannot be a guest */
+    } else if (is_elsewhere) {
+        op_end(s, FLO_SHUTDOWN, 0, db->state == DB_IS_CLOSED ? "this node is draining" : "this node cannot open its files");
     }
 }
 

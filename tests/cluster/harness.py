@@ -177,7 +177,7 @@ def new_worker(extension, env):
 class Client:
     """A process with one or more SQLite connections."""
 
-    def __init__(self, path=None, timeout=5.0, extension=True, uri=False, env=None):
+    def __init__(self, path=None, timeout=5.0, extension=True, uri=False, env=None, read=None):
         self.process = new_worker(extension, child_environment(env, sanitized_extension=extension))
         self.timeout = timeout
         self.received = b""
@@ -186,6 +186,8 @@ class Client:
         if path is not None:
             try:
                 self.open(path, timeout, uri=uri)
+                if read:
+                    self.call("set_option", f"flotilla_read={read}")
             except Exception:
                 self.close()
                 raise

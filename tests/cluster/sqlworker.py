@@ -73,6 +73,9 @@ class Worker:
         self.connections[name] = sqlite3.connect(
             path, timeout=timeout, isolation_level=None, uri=uri)
 
+    def set_option(self, option):
+        self.connections["main"].execute(f"PRAGMA {option}")
+
     def close(self, name):
         self.connections.pop(name).close()
 

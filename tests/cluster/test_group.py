@@ -56,6 +56,8 @@ class TestGroup(harness.ClusterTest):
         """Neither plain SQLite nor another client, nor one that is about to write."""
         clients = self.writers(4)
         readers = [self.plain(self.leader), self.client(self.leader), clients.pop()]
+        for r in readers[1:]:
+            r.sql("PRAGMA flotilla_read=local")
         self.without_majority()
         for i, c in enumerate(clients):
             c.send("sql", "main", "INSERT INTO t VALUES (?)", (i + 1,))

@@ -271,6 +271,8 @@ class TestThroughTheDaemon(Shapes, JointTest):
         for number, (kind, sizes) in enumerate(itertools.product(CONNECTIONS[:3], ((9, 9, 9), (9, 9, None)))):
             leader, followers = self.cluster.leader(), self.cluster.followers()
             writer, reader = self.connect(leader, kind), self.connect(leader)
+            for schema in self.names:
+                reader.sql(f"PRAGMA {schema}.flotilla_read=local")
             before = self.ids(reader)
             self.prepare(writer, number, sizes)
             for node in followers:

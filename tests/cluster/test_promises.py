@@ -77,7 +77,7 @@ class TestLinearizableReads(PromiseTest):
         stale, waits = 0, []
         for number in range(1, 6):
             old = self.cluster.leader()
-            local, reader = self.client(old), self.linearizable(old)
+            local, reader = self.client(old, read="local"), self.linearizable(old)
             other = next(n for n in self.cluster if n is not old)
             old.kill(signal.SIGSTOP)
             self.write(other, number)

@@ -775,7 +775,26 @@ class TestUsers(SecureTest):
         for c in (before, self.application("open", 3), self.client(3, "closed", timeout=20)):
             c.sql("INSERT INTO t VALUES (2)")
         for c in (reader, self.application("shown", 3)):
+            c.sql("PRAGMA flotilla_read=local")
             self.assertEqual(c.one("SELECT x FROM t"), "shown")
+
+    def test_a_user_who_may_only_read_gets_fresh_reads_through_a_drain_and_a_restart(self):
+        reader, writer = self.application("shown", 3), self.client(1, "shown")
+        self.addCleanup(self.cluster[3].wait_ready)
+
+        def change(version):
+            writer.sql(f"PRAGMA user_version = {version}")
+            reader.send("sql", "main", "PRAGMA user_version", ())
+        self.client(3, "shown").sql("SELECT * FROM t")
+        self.assertEqual(self.cluster[3].http("/_raft/lame-duck?grace=0s&duration=0s", "POST")[0] // 100, 2)
+        wait_for("the drain", lambda: self.client(3, "shown").one("SELECT lame_duck FROM flotilla_status") == "drained")
+        for version in 1, 2, 3:
+            change(version)
+            self.assertEqual(reader.receive(), [(version,)])
+        self.cluster[3].kill()
+        change(4)
+        self.cluster[3].start()
+        self.assertEqual(reader.receive(), [(4,)])
 
     def hello(self, who, kind, identity):
         """(code, identity) with which node 1 answers a user who claims to be node 2."""

@@ -234,6 +234,7 @@ class TestHangingLeader(SwapTest):
 
     def test_a_transaction_is_committed_beside_it(self):
         """Acknowledged, seen here and elsewhere, while it still hangs."""
+        self.c.sql("PRAGMA flotilla_read=local")  # a fresh read waits for the daemon
         self.c.sql("BEGIN IMMEDIATE")
         self.c.sql("INSERT INTO t VALUES (1, zeroblob(300000))")
         self.node.kill(signal.SIGSTOP)
@@ -273,7 +274,7 @@ class TestHangingLeader(SwapTest):
         """Whatever it had done: once, and acknowledged before it wakes."""
         for n in range(1, 7):
             self.node = self.cluster.leader()
-            c = self.client(self.node, timeout=10.0)
+            c = self.client(self.node, timeout=10.0, read="local")
             c.sql("BEGIN IMMEDIATE")
             c.sql("INSERT INTO t VALUES (?, zeroblob(400000))", n)
             c.send("sql", "main", "COMMIT", ())
