@@ -107,6 +107,7 @@ static void take_common_rows(struct taken *t, struct args *a, uint64_t allowed)
         {"follow", ARG_FOLLOW, .flag = &a->follow},
         {"snapshot", ARG_SNAPSHOT, .flag = &a->snapshot},
         {"step", ARG_STEP, .flag = &a->step},
+        {"local", ARG_LOCAL, .flag = &a->local},
         {"sql", ARG_SQL, .flag = &a->sql},
         {}};
 

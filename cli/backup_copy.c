@@ -316,8 +316,10 @@ static int judge(struct copy *c, CURLcode rc)
         answer = json_loads(c->refusal, JSON_REJECT_DUPLICATES, NULL);
         c->is_gone = c->may_be_gone && strcmp(json_text(answer, "error.code", ""), "not_found") == 0;
         if (!c->is_gone) {
-            complain("%s refused (HTTP %ld): %s", c->http, c->code,
-                     json_text(answer, "error.message", "no reason given"));
+            char *why = with_local_option(json_text(answer, "error.message", "no reason given"));
+
+            complain("%s refused (HTTP %ld): %s", c->http, c->code, why);
+            free(why);
         }
         json_decref(answer);
         return CLI_REFUSED;
@@ -338,7 +340,7 @@ static int judge(struct copy *c, CURLcode rc)
 int backup_copy_transfer(struct copy *c)
 {
     char *at = url_encode(c->at != NULL ? c->at : "");
-    char *rest = format("/backup%s%s", c->at != NULL ? "?at=" : "", at);
+    char *rest = format("/backup%s%s", c->at != NULL ? "?at=" : c->is_local ? "?level=local" : "", at);
     char *path = database_route(c->db, rest);
     CURLcode rc;
     int code;
@@ -418,6 +420,7 @@ int backup_copy(struct copy *c, const struct args *a)
         return rc;
     }
     progress_begin(&c->progress, "backup");
+    c->is_local = a->local;
     rc = backup_copy_transfer(c);
     if (rc == CLI_OK && c->n == 0) {
         rc = write_first_page(c);

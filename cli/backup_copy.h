@@ -36,6 +36,7 @@ struct copy
     uint64_t total, n;
     unsigned long long txid;
     char checksum[17];
+    bool is_local;   /* --local */
     bool may_be_old; /* the node could not make sure that it has the newest transactions */
     char refusal[ERROR_BYTES_MAX + 1]; /* the body of an error */
     size_t refusal_n;

@@ -119,6 +119,7 @@ enum {
     ARG_SNAPSHOT = 1ull << 46,
     ARG_SQL = 1ull << 47,
     ARG_ORPHANS = 1ull << 48, /* and --trust-ids */
+    ARG_LOCAL = 1ull << 49,
     ARG_ADDRESS = 1ull << 50,
     ARG_LISTEN = 1ull << 51,
     ARG_REPLACE = 1ull << 52,
@@ -180,6 +181,7 @@ struct args
     bool snapshot;
     bool sql;
     bool step;
+    bool local;
 };
 
 /* Returns -1 to go on, else the exit code: 0 after --help, CLI_USAGE after one
@@ -234,6 +236,9 @@ void complain(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
 /* While set, this thread's complaints are not shown: what fails is tried again. */
 extern thread_local bool cli_quiet;
+
+/* A node's error message, with --local as the way out where the node names level=local. malloc'd. */
+char *with_local_option(const char *message);
 
 /* A progress line is on the terminal. complain() and say() erase it first. */
 extern _Atomic bool cli_shows_progress;

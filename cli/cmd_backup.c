@@ -22,7 +22,8 @@
 
 static const char usage[] =
     "usage: flotilla backup DB FILE|- [--dir D | --nodes HOST:PORT,…] [--node N]\n"
-    "                       [--force] [--no-check] [--timeout S] [-o table|json]\n"
+    "                       [--local] [--force] [--no-check] [--timeout S]\n"
+    "                       [-o table|json]\n"
     "       flotilla backup --all FOLDER [the same options]\n"
     "\n"
     "Copy a database into an ordinary SQLite file, without blocking writers.\n"
@@ -33,6 +34,7 @@ static const char usage[] =
     "  --all FOLDER     every database, under the path that its file has on a node.\n"
     "                   Each is a separate snapshot. If one fails, the rest continue\n"
     "  --node N         take it from this node; else from a healthy follower\n"
+    "  --local          without a majority, copy what the node has\n"
     "  --force          overwrite FILE if it exists\n"
     "  --no-check       do not run PRAGMA quick_check on the copy\n"
     "  --timeout S      give up after S seconds without data (default 30)\n"
@@ -59,10 +61,10 @@ static bool has_good(json_t *status, const char *name)
     return strcmp(state, "good") == 0 || strcmp(state, "unchecked") == 0;
 }
 
-/* 0: cannot; 1: it is not ready; 2: the leader; 3: a follower. */
+/* 0: cannot; 1: it is not ready; 2: the leader; 3: a follower. name is NULL if no node lists the database. */
 static int rank(json_t *status, const struct args *a, const char *name)
 {
-    if (status == NULL || !has_good(status, name) ||
+    if (status == NULL || (name != NULL ? !has_good(status, name) : json_at(status, "error") != NULL) ||
         (a->node != 0 && json_number(status, "node_id", 0) != a->node)) {
         return 0;
     }
@@ -122,14 +124,16 @@ static char *replica_here(const char *home, json_t *status, const char *db)
     return format("%s", path);
 }
 
+/* The lists may be behind, so a node is asked even for a database that none of them has. */
 static int choose_node(struct copy *c, const struct nodes *n, const struct args *a)
 {
+    const char *listed = databases_find(n->f, n->t.n, c->db) != NULL ? c->db : NULL;
     unsigned long long furthest = 0;
     unsigned at = 0;
     int best = 0;
 
     for (unsigned i = 0; i < n->t.n; i++) {
-        int r = rank(n->f[i].json, a, c->db);
+        int r = rank(n->f[i].json, a, listed);
 
         if (r > best || (r > 0 && r == best && txid_of(n->f[i].json, c->db) > furthest)) {
             best = r;
@@ -199,10 +203,13 @@ static int copy_one(const struct nodes *n, const struct args *a, unsigned stall_
 
     backup_copy_init(&c, a->words[1], stall_s);
     c.db = format("%s", name != NULL ? name : a->words[0]);
+    c.may_be_gone = name == NULL;
     rc = backup_copy_check_free(&c, a->force);
     rc = rc != CLI_OK ? rc : choose_node(&c, n, a);
     rc = rc != CLI_OK ? rc : backup_copy(&c, a);
-    if (rc == CLI_OK && c.partial != NULL && a->json) {
+    if (c.is_gone) {
+        rc = nobody(n, c.db, a);
+    } else if (rc == CLI_OK && c.partial != NULL && a->json) {
         print_json(copy_json(&c));
     } else if (rc == CLI_OK && c.partial != NULL) {
         show_table(&c);
@@ -225,6 +232,7 @@ struct all
     json_t *written;         /* owned; for backup_copy_note */
     uint64_t bytes;
     bool has_vanished, is_unconfirmed; /* a database in this pass; a list */
+    bool is_refused;                   /* without a majority: all further copies would be, each after a wait */
     int rc;
 };
 
@@ -281,6 +289,7 @@ static int copy_member(const struct nodes *n, const struct args *a, unsigned sta
         complain("%s was dropped or renamed during the backup, and has no copy under that name", name);
     }
     all->has_vanished |= c.is_gone;
+    all->is_refused = all->is_unconfirmed && strstr(c.refusal, "level=local") != NULL;
     backup_copy_close(&c);
     return c.is_gone ? CLI_OK : rc;
 }
@@ -324,7 +333,9 @@ static void copy_pass(const struct nodes *n, const struct args *a, unsigned stal
     json_object_foreach(list, name, d) {
         json_t *tried = json_object_get(all->tried, name);
         bool has_changed = json_is_object(tried) && !json_equal(json_at(tried, "checksum"), json_at(d, "checksum"));
-        int rc = tried == NULL || (repeats && has_changed) ? copy_member(n, a, stall_s, d, all) : CLI_OK;
+        int rc = all->is_refused                             ? CLI_REFUSED
+                 : tried == NULL || (repeats && has_changed) ? copy_member(n, a, stall_s, d, all)
+                                                             : CLI_OK;
 
         if (rc != CLI_OK) {
             json_object_set_new(all->tried, name, json_null());
@@ -415,7 +426,7 @@ int cmd_backup(int argc, char **argv)
     struct args a;
     int rc = args_parse(&a, argc, argv,
                         ARG_WHERE | ARG_NODE | ARG_FORCE | ARG_NO_CHECK | ARG_TIMEOUT | ARG_OUTPUT |
-                            ARG_DATABASE | ARG_TWO_WORDS | ARG_ALL,
+                            ARG_DATABASE | ARG_TWO_WORDS | ARG_ALL | ARG_LOCAL,
                         "backup", usage);
 
     if (rc != -1) {

@@ -231,3 +231,11 @@ void table_close(struct table *t)
     free(t->cells);
     *t = (struct table){.n_columns = t->n_columns};
 }
+
+char *with_local_option(const char *message)
+{
+    const char *way = strstr(message, "; level=local");
+
+    return way == NULL ? format("%s", message)
+                       : format("%.*s; --local reads what it has, which may be old", (int)(way - message), message);
+}

@@ -404,13 +404,13 @@ enum wire_keep {
  * sender's number for it. route: 0 is /sql, 1 a pipeline, 2 a cursor. role: the caller's. Each
  * step before WIRE_RELAY_CANCEL is answered with RELAYED: with status 0 while more of the body is to
  * come, then with a piece of the `bytes` that are the answer. These are str code, str field,
- * str commit, str message, and the body.
+ * str commit, str message, and the body. level: 0 local, 1 linearizable, 2 fresh, which acb853cb takes for 1.
  *
  * One without a baton is a forwarded write. Its answer begins with a u64:
  * a txid that includes all that it has read and written. */
 #define WIRE_RELAY_CALLER_SHIFT 32 /* the bits of `relay` from here on tell callers apart, unless they are 0 */
 #define WIRE_RELAY(F) \
-    F(u64, relay) F(u8, step) F(u8, route) F(u8, role) F(u8, linearizable) F(u32, timeout_ms) \
+    F(u64, relay) F(u8, step) F(u8, route) F(u8, role) F(u8, level) F(u32, timeout_ms) \
     F(str, db) F(str, baton) F(blob, piece)
 #define WIRE_RELAYED(F) F(u32, status) F(u32, bytes) F(blob, piece)
 #define WIRE_RELAY_CONFINED 0x80u /* in role: the token is limited */

@@ -90,7 +90,7 @@ static int judge(struct asking *a, const struct fetch *f)
         a->r->why = format("%s: the node or process that ran this was lost", f->base);
         return CLI_REFUSED;
     }
-    a->r->why = format("%s", json_text(f->json, "error.message", "no reason given"));
+    a->r->why = with_local_option(json_text(f->json, "error.message", "no reason given"));
     return leaves_doubt(a->r, f) && !a->reads ? CLI_TIMEOUT : CLI_REFUSED;
 }
 
@@ -118,7 +118,8 @@ static bool may_ask_again(const struct sql *s, const struct asking *a, const str
     if (strcmp(code, "shutting_down") == 0 || strcmp(code, "starting") == 0 || (a->reads && is_from_proxy(f))) {
         return a->tries < (s->t.n == 1 ? RETRIES : s->t.n);
     }
-    return (another_may(s, f) || (f->code == 0 && (f->unsent || a->reads))) && a->tries < s->t.n;
+    return (another_may(s, f) || (f->code == 0 && (f->unsent || a->reads)) ||
+            (a->reads && strcmp(code, "no_leader") == 0)) && a->tries < s->t.n;
 }
 
 /* True: that node has answered, or may have done it. */
@@ -126,7 +127,7 @@ static bool ask_one(struct sql *s, struct asking *a, int *rc)
 {
     char *at = url_encode(a->is_kept ? "" : s->moment);
     char *rest = format("/sql?timeout=%u%s%s%s%s", s->timeout_s, at[0] != '\0' ? "&at=" : "", at,
-                        s->needs_latest && s->moment[0] == '\0' ? "&level=linearizable" : "",
+                        s->is_local ? "&level=local" : s->needs_latest ? "&level=linearizable" : "",
                         json_object_get(a->r->body, "baton") != NULL ? "&stream" : "");
     char *path = database_route(s->database, rest);
     bool done = true;

@@ -21,7 +21,7 @@
 static const char usage[] =
     "usage: flotilla sql DATABASE [STATEMENTS] [--at MOMENT] [--node N]\n"
     "                [--timeout SECONDS] [--dir D | --nodes HOST:PORT,…]\n"
-    "                [-o MODE]\n"
+    "                [--local] [-o MODE]\n"
     "\n"
     "Read and write a replicated database, over any node's HTTP port. Without\n"
     "STATEMENTS it is a prompt, or reads them from standard input until one fails:\n"
@@ -40,6 +40,7 @@ static const char usage[] =
     "  --at MOMENT        read it as it was then: 5120 (a transaction), '10 minutes\n"
     "                     ago', 'yesterday 14:00' or '2026-12-22 09:41:07' (UTC)\n"
     "  --node N           ask that node (default: the first that answers)\n"
+    "  --local            read what the node has, even without a majority\n"
     "  --timeout SECONDS  time limit for each statement (default 30)\n"
     "  -o, --output MODE  table (default), box, line, list, tabs, csv, json, or\n"
     "                     spreadsheet: CSV in which no text becomes a formula\n"
@@ -207,6 +208,7 @@ static int run(struct sql *s, const struct args *a)
     }
     if (rc == CLI_OK) {
         s->database = a->words[0];
+        s->is_local = a->local;
         s->at = first_ready(&s->t);
         rc = run_input(s, a->words[1]);
     }
@@ -234,7 +236,7 @@ int cmd_sql(int argc, char **argv)
     struct args a;
     int rc = args_parse(&a, argc, without_false_option(argc, argv),
                         ARG_ONE_WORD | ARG_MAY_WORD | ARG_NODE | ARG_TIMEOUT | ARG_WHERE |
-                            ARG_DATABASE | ARG_OUTPUT | ARG_FORM | ARG_AT,
+                            ARG_DATABASE | ARG_OUTPUT | ARG_FORM | ARG_AT | ARG_LOCAL,
                         "sql", usage);
 
     if (rc != -1) {

@@ -98,10 +98,12 @@ int sql_describe(struct sql *s, char **words)
         "FROM pragma_index_list(%Q) AS l ORDER BY 1", words[0]), 1, &rows);
 }
 
+#define LIST_MS 10000 /* a node without a majority waits before it refuses */
+
 /* Adds one page of /_db to rows. *after becomes the start of the next one, or NULL. */
 static int ask_databases(struct sql *s, char **after, json_t *rows)
 {
-    char *path = format("/_db?after=%s", *after);
+    char *path = format("/_db?after=%s%s", *after, s->is_local ? "&level=local" : "");
     const char *next;
     json_t *database;
     struct fetch f;
@@ -109,9 +111,12 @@ static int ask_databases(struct sql *s, char **after, json_t *rows)
     int rc = CLI_OK;
 
     fetch_init(&f, s->t.http[s->at], path);
-    fetch_all(&f, 1);
+    (void)fetch_all_unless(&f, 1, LIST_MS, -1);
     if (f.code != 200) {
-        complain("%s does not list its databases: %s", f.base, json_text(f.json, "error.message", f.error));
+        char *why = with_local_option(json_text(f.json, "error.message", f.error));
+
+        complain("%s does not list its databases: %s", f.base, why);
+        free(why);
         rc = f.code == 0 ? CLI_UNREACHABLE : CLI_REFUSED;
     }
     json_array_foreach(json_object_get(f.json, "databases"), i, database) {

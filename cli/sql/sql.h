@@ -74,6 +74,7 @@ struct sql
     int out_rc; /* for sql_flush */
     bool to_terminal;
     bool timer, echo;
+    bool is_local;     /* --local, which comes before: */
     bool needs_latest; /* requests are linearizable, so they fail without a majority */
     bool bail;       /* a file ends at its first error */
     bool has_failed; /* one has gone on after an error */

@@ -9,6 +9,8 @@
 #include "daemon/base/subprocess.h"
 #include "daemon/changes/source.h"
 #include "daemon/db/catch_up.h"
+#include "daemon/db/db.h"
+#include "daemon/db/read_lease.h"
 #include "daemon/history/history.h"
 #include "daemon/members/read_index.h"
 #include "history/reach.h"
@@ -267,6 +269,16 @@ static bool waits_in_vain(const struct consumer *c)
            c->source != NULL && changes_place_is_past(&c->place, c->source->newest_txid);
 }
 
+/* The history may be ahead of the replica. A consumer that reads what it was told of must then wait for it. */
+static void hold_readers(const struct consumer *c)
+{
+    const struct db_row *row = catalog_find(c->node->catalog, c->query.db);
+
+    if (row != NULL && row->db != NULL && row->db->applied.txid < c->place.at.position.txid) {
+        read_lease_shut(c->node->read_lease, c->query.db);
+    }
+}
+
 static int try_read(struct consumer *c, struct buf *out, size_t enough)
 {
     int rc;
@@ -285,6 +297,9 @@ static int try_read(struct consumer *c, struct buf *out, size_t enough)
         return rc;
     }
     rc = read_frames(c, out, enough);
+    if (rc == FLO_OK) {
+        hold_readers(c);
+    }
     return rc == FLO_STALE && waits_in_vain(c) ? fail_without_leader(c) : rc;
 }
 

@@ -18,9 +18,9 @@ static const struct rule
     const char *method;           /* NULL: any */
     const char *names[NAMES_MAX]; /* with "=": it needs a value; with "=*": it may have several */
 } rules[] = {
-    {"/_db/*/backup", NULL, {"at="}},
+    {"/_db/*/backup", NULL, {"at=", "level="}},
     {"/_db/*/pages", NULL, {"at="}},
-    {"/_db/*/history", NULL, {"at=", "count="}},
+    {"/_db/*/history", NULL, {"at=", "count=", "level="}},
     {"/_db/*/changes", NULL, {"from=", "to=", "table=*", "snapshot", "summary"}},
     {"/_db/*/sql", NULL, {"at", "level", "timeout", "stream"}},
     {"/_db/*/v2/pipeline", NULL, {"level", "timeout", "stream"}},
@@ -86,7 +86,8 @@ static const char *take(struct check *k, const char *name, const char *value)
         if (earlier != NULL && strchr(known, '*') == NULL && strcmp(earlier, k->values[i]) != 0) {
             return "it is given twice, with different values: give it once";
         }
-        return NULL;
+        return strcmp(name, "level") != 0 || read_level_parse(k->values[i], &(enum read_level){}) ? NULL
+                                                                                                  : HTTP_TEXT_LEVELS;
     }
     if (!k->is_strict && !chooses_data(name)) {
         return NULL;

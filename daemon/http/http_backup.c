@@ -6,7 +6,8 @@
  *   - called again, it queues a reply of page_size × n_pages bytes, which names
  *     the position in X-Flotilla-Txid (decimal) and X-Flotilla-Checksum (16
  *     hexadecimal digits), and X-Flotilla-Page-Size. Of a file, X-Flotilla-Current
- *     says whether it has all that was committed before the request, and
+ *     says whether it has all that was committed before the request (only at
+ *     level local may it not), and
  *     X-Flotilla-Mode has its permission bits on this node (4 octal digits)
  *   - MHD asks for the body piece by piece, when the socket has taken the piece
  *     before; it is suspended whenever the next batch is not read yet
@@ -43,6 +44,7 @@ static const struct http_refusal refusals[] = {
     {FLO_DESYNCED, MHD_HTTP_SERVICE_UNAVAILABLE, "not_good"},
     {FLO_TIMEOUT, MHD_HTTP_SERVICE_UNAVAILABLE, "not_reached"},
     {FLO_SHUTDOWN, MHD_HTTP_SERVICE_UNAVAILABLE, "shutting_down"},
+    {FLO_UNKNOWN, MHD_HTTP_SERVICE_UNAVAILABLE, "not_reached"},
     {-1, MHD_HTTP_INTERNAL_SERVER_ERROR, "internal"},
 };
 
@@ -73,6 +75,8 @@ static const char *explain(int rc)
         case FLO_TIMEOUT:
             return "that transaction did not reach this node in time: ask for the "
                    "current state instead";
+        case FLO_UNKNOWN:
+            return "this node's replica is behind, or cut off from a majority. Ask another node; " SQL_TEXT_LOCAL;
         case FLO_SHUTDOWN:
             return "the node is stopping, or the database was dropped: ask another node";
     }
@@ -180,9 +184,14 @@ enum MHD_Result http_backup(struct http_request *req, const char *name,
     struct backup_want want = {
         .hashes = hashes, .admin = req->role == ROLE_ADMIN, .current = !hashes, .claim = req->claim,
         .wiped = req->history_from != 0};
+    enum read_level level = hashes ? READ_LOCAL : http_level(req);
     struct backup_info info;
+    enum MHD_Result result;
     int rc = hashes ? read_at(req->c, &want) : FLO_OK;
 
+    if (!http_may_read(req, level, SQL_FRESH_MS, &result)) {
+        return result;
+    }
     if (hashes && want.wiped && catalog_find(req->node->catalog, name) != nullptr) { /* a hash would confirm a guess */
         rc = FLO_BEFORE_TOKEN;
     }
@@ -191,6 +200,9 @@ enum MHD_Result http_backup(struct http_request *req, const char *name,
     }
     if (rc == FLO_OK) {
         rc = backup_info(req->backup, &info);
+    }
+    if (rc == FLO_OK && !info.current && level != READ_LOCAL) {
+        rc = FLO_UNKNOWN;
     }
     if (rc == FLO_STALE) {
         http_suspend(req);

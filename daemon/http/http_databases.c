@@ -65,6 +65,7 @@ enum MHD_Result http_list(struct http_request *req, const char *path, const char
     const char *after = argument(req, "after"), *only = argument(req, "name"), *level = argument(req, "level");
     const struct db_row *row = only != NULL ? visible_resolve(req, only) : NULL;
     struct catalog_walk w;
+    enum MHD_Result result;
     json_t *list;
 
     (void)path;
@@ -73,11 +74,8 @@ enum MHD_Result http_list(struct http_request *req, const char *path, const char
     if (!http_match(req, &w)) {
         return http_reply_bad_match(req);
     }
-    if (level != NULL && strcmp(level, "local") != 0 && !req->is_current) {
-        return strcmp(level, "linearizable") == 0
-                   ? http_catch_up(req)
-                   : http_reply_error(req->c, MHD_HTTP_BAD_REQUEST, "bad_request",
-                                      "level is local or linearizable", NULL);
+    if (!http_may_read(req, http_level(req), n->settings.commit_timeout_ms, &result)) {
+        return result;
     }
     if (level == NULL && row == NULL && !n->replayed) {
         return http_reply_error(req->c, MHD_HTTP_SERVICE_UNAVAILABLE, "starting", HTTP_TEXT_STARTING, NULL);

@@ -232,12 +232,7 @@ static const char *take_argument(struct sql_job *job, unsigned i,
             return parse_number(v, n, INT64_MAX, &job->request.after)
                        ? NULL : "it must be the value of 'next' from the previous page";
         default:
-            if (n == 12 && memcmp(v, "linearizable", n) == 0) {
-                job->class = SQL_LINEARIZABLE;
-                return NULL;
-            }
-            return n == 5 && memcmp(v, "local", n) == 0
-                       ? NULL : "it must be local or linearizable";
+            return strlen(v) == n && read_level_parse(v, &job->request.level) ? NULL : HTTP_TEXT_LEVELS;
     }
 }
 
@@ -321,7 +316,7 @@ static bool new_id(struct http_request *req, char *id, bool *bad)
     return parse_uuid(v, n, id);
 }
 
-/* What was asked, into the job. False: it was refused, and *result says how
+/* What was asked, into the job. False: it waits or was refused, and *result says how
  * that went. */
 static bool fill_job(struct http_request *req, const struct method *m,
                      const char *id, enum MHD_Result *result)
@@ -330,13 +325,19 @@ static bool fill_job(struct http_request *req, const struct method *m,
     struct query q = {.job = job, .allowed = m->arguments};
     bool bad = false;
 
-    job->class = m->class;
+    job->key.len = 0; /* a read that has waited comes here again */
+    job->request.level = req->node->settings.read;
     job->request.op = m->op;
     job->request.limit = KV_LIMIT_DEFAULT;
     MHD_get_connection_values_n(req->c, MHD_GET_ARGUMENT_KIND, on_argument, &q);
     if (q.field != NULL) {
         *result = http_kv_refuse(req, MHD_HTTP_BAD_REQUEST, "bad_request", q.field,
                          q.message);
+        return false;
+    }
+    job->class = job->request.level == READ_LINEARIZABLE ? SQL_LINEARIZABLE : m->class;
+    if (m->class == SQL_LOCAL && job->request.level == READ_FRESH &&
+        !http_may_read(req, READ_FRESH, req->node->settings.kv_timeout_ms, result)) {
         return false;
     }
     if (m->op == KV_POST && !new_id(req, job->request.id, &bad)) {

@@ -51,8 +51,11 @@ static void read_base(struct http_path *p, size_t n)
 {
     (void)cut_end(p->rest, &n, "/db");
     p->migrates = cut_end(p->rest, &n, "/migration");
-    p->linearizable = p->migrates || cut_end(p->rest, &n, "/linearizable");
-    if (p->linearizable || cut_end(p->rest, &n, "/local")) {
+    p->level = p->migrates || cut_end(p->rest, &n, "/linearizable") ? READ_LINEARIZABLE
+               : cut_end(p->rest, &n, "/fresh")                     ? READ_FRESH
+               : cut_end(p->rest, &n, "/local")                     ? READ_LOCAL
+                                                                    : READ_AS_NODE;
+    if (p->level != READ_AS_NODE) {
         take_name(p, n);
     }
 }
@@ -63,10 +66,10 @@ static void resolve_released_base(const struct http_request *req, struct http_pa
     size_t shorter = n;
     bool whole_exists = resolve(req, p, n);
 
-    p->linearizable = cut_end(p->rest, &shorter, "/linearizable");
-    if (!p->linearizable) {
+    if (!cut_end(p->rest, &shorter, "/linearizable")) {
         return;
     }
+    p->level = READ_LINEARIZABLE;
     if (resolve(req, p, shorter)) {
         p->is_ambiguous = whole_exists;
     } else if (whole_exists) {

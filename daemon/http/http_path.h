@@ -3,7 +3,7 @@
  * libSQL's clients add "v2/pipeline" or the like to a base URL. If the base has no final slash, some
  * of them first drop its last part, and the server cannot tell. There are two forms of a base:
  *
- *   /_libsql/NAME/LEVEL/db       LEVEL is "local", "linearizable" or "migration"; "db" is there to be dropped.
+ *   /_libsql/NAME/LEVEL/db       LEVEL is a read level or "migration"; "db" is there to be dropped.
  *                                It is read from its end, and LEVEL is required, so NAME may be any name
  *   /_db/NAME/[linearizable/]    released. It needs its final slash, and a name may end in
  *                                "/linearizable", too
@@ -15,7 +15,7 @@
 #include "core/db_name.h"
 #include "daemon/sql/service.h"
 
-#define HTTP_LIBSQL_URL "http://NODE/_libsql/NAME/linearizable/db"
+#define HTTP_LIBSQL_URL "http://NODE/_libsql/NAME/fresh/db"
 
 struct http_request;
 
@@ -24,7 +24,8 @@ struct http_path
     const char *rest; /* in the path: what follows the fixed beginning of the pattern */
     char typed[DB_EXACT_MAX + 1]; /* the database, as the path spells it */
     char name[DB_NAME_MAX + 1];   /* that database, or the name a new one would get; "": invalid or none */
-    bool linearizable, migrates;
+    enum read_level level;
+    bool migrates;
     bool is_ambiguous; /* the databases NAME and NAME/linearizable both exist */
 };
 

@@ -11,6 +11,7 @@
 #include "trust/token.h"
 
 #define HTTP_ALLOW_BYTES 64
+#define HTTP_TEXT_LEVELS "it must be fresh, local or linearizable"
 
 /* The texts of 503 "overloaded", "disk_hangs" and "starting". */
 #define HTTP_TEXT_OVER_SHARE                                                                                 \
@@ -236,6 +237,10 @@ enum MHD_Result http_reply_bad_match(struct http_request *req);
  * has caught up, or for commit-timeout. A second call answers 503. */
 enum MHD_Result http_catch_up(struct http_request *req);
 void http_catch_up_end(struct http_catch_up *c);
+
+/* The same, for a read, which waits for at most ms. False: it waits or is refused, and the route returns *result. */
+bool http_may_read(struct http_request *req, enum read_level level, uint64_t ms, enum MHD_Result *result);
+enum read_level http_level(const struct http_request *req); /* by its URL, or else the setting `read` */
 
 /* http_drop.c: DELETE /_db/NAME, and DELETE /_db?match=PATTERN */
 enum MHD_Result http_drop(struct http_request *req, const char *path, const char *name,

@@ -35,15 +35,6 @@ struct arguments
     const char *field, *message; /* what is wrong with one of them; NULL: nothing */
 };
 
-static const char *take_level(struct sql_job *job, const char *v)
-{
-    if (strcmp(v, "linearizable") == 0) {
-        job->request.linearizable = true;
-        return NULL;
-    }
-    return strcmp(v, "local") == 0 ? NULL : "it must be local or linearizable";
-}
-
 static const char *take_timeout(struct sql_job *job, const char *v)
 {
     char *end;
@@ -66,8 +57,6 @@ static enum MHD_Result on_argument(void *cls, enum MHD_ValueKind kind, const cha
     v = v != NULL ? v : "";
     if (strcmp(name, "at") == 0) {
         a->at = v;
-    } else if (strcmp(name, "level") == 0) {
-        a->message = take_level(a->job, v);
     } else if (strcmp(name, "timeout") == 0) {
         a->message = take_timeout(a->job, v);
     }
@@ -200,6 +189,19 @@ bool http_sql_begin_again(struct http_request *req)
     return true;
 }
 
+/* "No such database" is a read, too. Other fresh reads are checked by their worker, but wait here for a majority,
+ * where they keep no slot from local reads. */
+static bool awaits_majority(const struct http_request *req, const struct sql_job *job)
+{
+    if (req->node->is_sick || sql_baton_is_kept(job->request.baton)) {
+        return false;
+    }
+    if (catalog_find(req->node->catalog, job->request.id) == NULL) {
+        return !job->request.has_key || req->role != ROLE_ADMIN;
+    }
+    return job->request.level == READ_FRESH && job->class == SQL_LOCAL;
+}
+
 static enum MHD_Result submit(struct http_request *req, const char *name)
 {
     struct sql_job *job = req->kv;
@@ -212,15 +214,14 @@ static enum MHD_Result submit(struct http_request *req, const char *name)
     job->history_from = req->history_from;
     r->op = req->op;
     strcpy(r->id, name); /* valid: it fits */
-    r->linearizable = req->path.linearizable; /* libSQL's clients take no arguments in their URL */
     r->migrates = req->path.migrates;
     MHD_get_connection_values(req->c, MHD_GET_ARGUMENT_KIND, on_argument, &a);
     if (a.field != NULL) {
         return http_kv_refuse(req, MHD_HTTP_BAD_REQUEST, "bad_request", a.field, a.message);
     }
     r->has_key = a.at != NULL;
-    r->linearizable = r->linearizable && !r->has_key;
-    job->class = r->linearizable ? SQL_LINEARIZABLE : SQL_LOCAL;
+    r->level = r->has_key ? READ_LOCAL : http_level(req);
+    job->class = r->level == READ_LINEARIZABLE ? SQL_LINEARIZABLE : SQL_LOCAL;
     sql_job_glance(job);
     if (req->is_over_share && !sql_baton_is_kept(r->baton)) { /* the others may be waiting for this stream's COMMIT */
         return http_reply_over_share(req);
@@ -236,6 +237,9 @@ static enum MHD_Result submit(struct http_request *req, const char *name)
     node = sql_baton_node(r->baton);
     if (node != 0 && node != req->node->settings.id) {
         return http_kv_submit(req, node);
+    }
+    if (awaits_majority(req, job) && !http_may_read(req, http_level(req), job->timeout_ms, &result)) {
+        return result;
     }
     if (r->has_key && req->role == ROLE_ADMIN) { /* who may read the past of one that was dropped */
         r->limits = limits_of(req->node, req->role);

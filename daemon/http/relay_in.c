@@ -125,7 +125,7 @@ static struct relayed *begin(struct node *n, uint32_t from, const struct wire_ms
     job->timeout_ms = m->relay.timeout_ms;
     job->request.op = (enum sql_op)(SQL_QUERY + m->relay.route);
     job->request.is_confined = (m->relay.role & WIRE_RELAY_CONFINED) != 0;
-    job->request.linearizable = m->relay.linearizable != 0;
+    job->request.level = m->relay.level == 0 ? READ_LOCAL : m->relay.level == 2 ? READ_FRESH : READ_LINEARIZABLE;
     memcpy(job->request.id, m->relay.db, sizeof job->request.id);
     memcpy(job->request.baton, m->relay.baton, sizeof job->request.baton);
     return r;

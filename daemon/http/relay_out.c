@@ -103,7 +103,7 @@ static void send_next(struct relay_out *r)
     m.relay.relay = r->number;
     m.relay.route = (uint8_t)(job->request.op - SQL_QUERY);
     m.relay.role = (uint8_t)(r->req->role | (job->request.is_confined ? WIRE_RELAY_CONFINED : 0));
-    m.relay.linearizable = job->request.linearizable;
+    m.relay.level = job->request.level == READ_FRESH ? 2 : job->request.level == READ_LINEARIZABLE;
     m.relay.timeout_ms = job->timeout_ms;
     memcpy(m.relay.db, job->request.id, sizeof m.relay.db);
     memcpy(m.relay.baton, job->request.baton, sizeof m.relay.baton);

@@ -38,6 +38,7 @@ static int try_open(struct sql_slot *k, int64_t deadline)
     if (rc == SQLITE_OK) {
         sqlite3_busy_timeout(db, sql_left_ms(deadline));
         sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL); /* as in daemon/sql/guard.c */
+        sql_set_level(k, READ_LOCAL); /* a worker must start without a majority */
         sql_set_pipeline(k, false);
         rc = sql_extend(k);
     }
@@ -46,8 +47,6 @@ static int try_open(struct sql_slot *k, int64_t deadline)
     }
     if (sql_note_error(k, rc) != SQLITE_OK) {
         sql_disconnect(k);
-    } else if (sql_class_of_slot(k->slot) == SQL_LINEARIZABLE) {
-        sql_option(k, "flotilla_read", "linearizable");
     }
     return rc;
 }
@@ -87,9 +86,11 @@ struct table_request
 
 static int read_entries(struct sql_slot *k, const struct sql_request *r, struct sql_answer *a)
 {
-    int rc = kv_read(k, r, a);
-    bool must_be_final = r->may_write && sql_class_of_slot(k->slot) == SQL_LINEARIZABLE;
+    bool must_be_final = r->may_write && r->level == READ_LINEARIZABLE;
+    int rc;
 
+    sql_set_level(k, r->level);
+    rc = kv_read(k, r, a);
     return rc == SQLITE_OK && a->status == 404 && must_be_final ? sql_move_to(k, SQL_WRITE) : rc;
 }
 

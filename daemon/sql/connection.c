@@ -133,6 +133,14 @@ void sql_set_pipeline(struct sql_slot *k, bool on)
     sql_option(k, "flotilla_pipeline", on ? "on" : "off");
 }
 
+void sql_set_level(struct sql_slot *k, enum read_level level)
+{
+    if (k->connection.level != level) {
+        k->connection.level = level;
+        sql_option(k, "flotilla_read", read_level_name(level));
+    }
+}
+
 /* ---- Clients' statements --------------------------------------------------------------------- */
 
 static sqlite3_stmt *find_compiled(const struct sql_slot *k, const char *sql)
@@ -164,8 +172,10 @@ static int read_schema(struct sql_slot *k)
 
 static int compile(struct sql_slot *k, const char *sql, struct sql_statement *s, const char **rest)
 {
-    int rc = read_schema(k);
+    int rc;
 
+    sql_set_wait(k, true);
+    rc = read_schema(k);
     k->connection.guard.kind = SQL_PLAIN;
     k->connection.guard.pragma_writes = false;
     k->connection.guard.sets = k->connection.guard.resets = 0;
@@ -183,6 +193,7 @@ static int compile(struct sql_slot *k, const char *sql, struct sql_statement *s,
     if (sql_is(sql_first_word(sql), "PRAGMA")) {
         s->writes = k->connection.guard.pragma_writes;
     }
+    sql_set_wait(k, false);
     return sql_note_error(k, rc);
 }
 
@@ -209,6 +220,21 @@ static bool may_be_behind(const struct sql_slot *k, int rc)
            strstr(k->error.text, "no ") != NULL; /* "no such table", "has no column named" */
 }
 
+/* A fresh read of the schema would get this node a lease, for which all writers wait. A write can do without:
+ * SQLite compiles it again under the lock if the schema was old. */
+static bool compiles_as_write(struct sql_slot *k, const char *sql, struct sql_statement *s, const char **rest)
+{
+    int rc = SQLITE_ERROR;
+
+    if (k->connection.level == READ_FRESH && sql_class_of_slot(k->slot) >= SQL_WRITE &&
+        (sql_changes_rows(sql) || sql_is(sql_first_word(sql), "BEGIN"))) {
+        sql_set_level(k, READ_LOCAL);
+        rc = compile(k, sql, s, rest);
+        sql_set_level(k, READ_FRESH);
+    }
+    return rc == SQLITE_OK;
+}
+
 int sql_compile(struct sql_slot *k, const char **sql, struct sql_statement *s)
 {
     const char *text = *sql;
@@ -220,7 +246,7 @@ int sql_compile(struct sql_slot *k, const char **sql, struct sql_statement *s)
         s->writes = !sqlite3_stmt_readonly(s->st);
         return SQLITE_OK;
     }
-    rc = compile(k, text, s, sql);
+    rc = compiles_as_write(k, text, s, sql) ? SQLITE_OK : compile(k, text, s, sql);
     if (may_be_behind(k, rc)) {
         rc = compile_with_lock(k, text, s, sql);
     }
@@ -311,6 +337,7 @@ static int open_database(struct sql_slot *k, const char *path)
 
     sql_set_db(k, db);
     if (rc == SQLITE_OK) {
+        sql_set_level(k, READ_LOCAL);
         sql_set_pipeline(k, false);
         sql_option(k, "flotilla_reserve", "auto"); /* the engine must know which transactions hold the lock */
         rc = sql_extend(k);
@@ -427,7 +454,7 @@ int sql_connect(struct sql_slot *k)
 {
     const struct sql_request *r = k->run.r;
     int rc = r->continues ? SQLITE_OK : have_database(k);
-    bool linearizable;
+    bool has_moved;
 
     if (rc != SQLITE_OK) {
         return rc;
@@ -446,11 +473,8 @@ int sql_connect(struct sql_slot *k)
         sql_drop_pending(k);
     }
     /* A script that has come from another node must see what it wrote there. */
-    linearizable = r->linearizable || (k->stream.wrote_on != 0 && k->stream.wrote_on != k->node);
-    if (k->connection.linearizable != linearizable) {
-        k->connection.linearizable = linearizable;
-        sql_option(k, "flotilla_read", linearizable ? "linearizable" : "local");
-    }
+    has_moved = k->stream.wrote_on != 0 && k->stream.wrote_on != k->node;
+    sql_set_level(k, has_moved && r->level == READ_LOCAL ? READ_LINEARIZABLE : r->level);
     return SQLITE_OK;
 }
 

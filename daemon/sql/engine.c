@@ -50,6 +50,14 @@ static void watch(struct sql_slot *k, bool on)
     }
 }
 
+void sql_set_wait(struct sql_slot *k, bool only_reads)
+{
+    bool is_short = k->run.r->level == READ_FRESH && (only_reads || sql_class_of_slot(k->slot) < SQL_WRITE);
+    int ms = sql_left_ms(k->run.end);
+
+    sqlite3_busy_timeout(k->db, is_short && ms > SQL_FRESH_MS ? SQL_FRESH_MS : ms);
+}
+
 /* The time with the write lock counts from now, unless it does already; or it is over. */
 static void time_lock(struct sql_slot *k, bool holds)
 {
@@ -63,7 +71,7 @@ static void time_lock(struct sql_slot *k, bool holds)
     }
     k->run.end = s->lock_end != 0 && s->lock_end < k->run.deadline ? s->lock_end : k->run.deadline;
     if (k->db != NULL) {
-        sqlite3_busy_timeout(k->db, sql_left_ms(k->run.end));
+        sql_set_wait(k, false);
     }
     watch(k, true);
 }
@@ -382,6 +390,7 @@ static int run(struct sql_slot *k, const struct sql_statement *s, sql_printer *p
     if (writes && was_open) {
         time_lock(k, true); /* it takes the lock somewhere within its first step */
     }
+    sql_set_wait(k, !writes && !was_open);
     rc = print_rows(k, s, print, data);
     return rc == SQLITE_OK && s->kind == SQL_ROLLBACK && k->run.shares ? SQLITE_BUSY_SNAPSHOT : rc;
 }
@@ -476,7 +485,10 @@ static int attempt_once(struct sql_slot *k, int (*attempt)(struct sql_slot *k, v
 
 static bool is_worth_repeating(const struct sql_slot *k, int rc)
 {
-    return rc != SQLITE_OK && k->run.move == SQL_LOCAL && may_repeat(k) &&
+    bool has_waited = rc == SQLITE_LOCKED && k->run.r->level == READ_FRESH &&
+                      uptime_ms() >= k->run.deadline - k->run.r->timeout_ms + SQL_FRESH_MS;
+
+    return rc != SQLITE_OK && k->run.move == SQL_LOCAL && may_repeat(k) && !has_waited &&
            (sql_passes(rc) || (k->run.shares && rc != SQLITE_INTERRUPT));
 }
 

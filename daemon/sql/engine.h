@@ -78,6 +78,7 @@ void sql_option(struct sql_slot *k, const char *name, const char *value);
 
 /* A new connection calls this, too, so that the node's setting `pipeline` never applies. */
 void sql_set_pipeline(struct sql_slot *k, bool on);
+void sql_set_level(struct sql_slot *k, enum read_level level);
 
 /* Our own statements; sql is a literal. Give *st back with sql_release, also if it is NULL. */
 int sql_prepare(struct sql_slot *k, const char *sql, sqlite3_stmt **st);
@@ -128,6 +129,9 @@ void sql_printed(struct sql_slot *k, int flo_rc);
 
 /* What is left until then, at least 1. */
 int sql_left_ms(int64_t deadline);
+
+/* Sets the busy timeout: the request's time, but at most SQL_FRESH_MS for a fresh read. */
+void sql_set_wait(struct sql_slot *k, bool only_reads);
 
 /* ---- explain.c: what went wrong, in words ---- */
 

@@ -115,10 +115,13 @@ static void explain_interrupt(const struct sql_slot *k, struct sql_error *e)
     }
 }
 
-static void explain_busy(struct sql_slot *k)
+static void explain_busy(struct sql_slot *k, int rc)
 {
     if (atomic_load(k->stopping) && !k->run.has_committed) {
         sql_refuse(k, 503, "shutting_down", "", "%s", text_stops);
+    } else if (rc == SQLITE_LOCKED && k->run.r->level > READ_LOCAL) {
+        sql_refuse(k, 503, "busy", "", "a %s read could not be confirmed: this node's replica is behind, or cut off "
+                   "from a majority. Ask another node; " SQL_TEXT_LOCAL, read_level_name(k->run.r->level));
     } else if (uptime_ms() >= k->run.end) {
         sql_refuse(k, 503, "busy", "",
                    "timed out waiting for a majority or for other writers; %s",
@@ -164,7 +167,7 @@ void sql_explain(struct sql_slot *k, int rc)
     } else if ((rc & 0xff) == SQLITE_INTERRUPT) {
         explain_interrupt(k, &k->error);
     } else if (sql_passes(rc)) {
-        explain_busy(k);
+        explain_busy(k, rc);
     } else if ((rc & 0xff) == SQLITE_FULL) {
         sql_refuse(k, 503, "disk_full", "", "a disk is full; %s", written(k));
     } else {

@@ -13,11 +13,10 @@
 #define FLAG_AGAIN 1u
 #define FLAG_HAS_KEY 2u
 #define FLAG_MAY_WRITE 4u
-#define FLAG_LINEARIZABLE 8u
-#define FLAG_CONTINUES 16u
-#define FLAG_CONFINED 32u
-#define FLAG_MIGRATES 64u
-#define FLAGS_ALL 127u
+#define FLAG_CONTINUES 8u
+#define FLAG_CONFINED 16u
+#define FLAG_MIGRATES 32u
+#define LEVEL_SHIFT 6
 
 void sql_answer_error(struct sql_answer *a, unsigned status, const char *code,
                       const char *field, const char *message)
@@ -98,7 +97,7 @@ int sql_encode_request(struct buf *out, const struct sql_request *r)
     uint8_t flags = (uint8_t)((r->again ? FLAG_AGAIN : 0) |
                               (r->has_key ? FLAG_HAS_KEY : 0) |
                               (r->may_write ? FLAG_MAY_WRITE : 0) |
-                              (r->linearizable ? FLAG_LINEARIZABLE : 0) |
+                              (unsigned)r->level << LEVEL_SHIFT |
                               (r->is_confined ? FLAG_CONFINED : 0) |
                               (r->migrates ? FLAG_MIGRATES : 0) |
                               (r->continues ? FLAG_CONTINUES : 0));
@@ -188,7 +187,7 @@ static bool get_request(struct cursor *c, struct sql_request *r)
     r->again = (flags & FLAG_AGAIN) != 0;
     r->has_key = (flags & FLAG_HAS_KEY) != 0;
     r->may_write = (flags & FLAG_MAY_WRITE) != 0;
-    r->linearizable = (flags & FLAG_LINEARIZABLE) != 0;
+    r->level = (enum read_level)(flags >> LEVEL_SHIFT);
     r->is_confined = (flags & FLAG_CONFINED) != 0;
     r->migrates = (flags & FLAG_MIGRATES) != 0;
     r->continues = (flags & FLAG_CONTINUES) != 0;
@@ -206,7 +205,7 @@ static bool get_request(struct cursor *c, struct sql_request *r)
     wire_get_str(c, r->next_baton);
     r->key = get_blob(c);
     r->body = get_blob(c);
-    return op >= KV_LIST && op <= SQL_CURSOR && r->slot < SQL_SLOTS && flags <= FLAGS_ALL;
+    return op >= KV_LIST && op <= SQL_CURSOR && r->slot < SQL_SLOTS;
 }
 
 static bool get_answer(struct cursor *c, struct sql_answer *a)

@@ -7,7 +7,7 @@
  *   1 REQUEST   5  u8   op, enum sql_op; from SQL_QUERY on, id is a database
  *               6  u8   slot: the connection that is to do it
  *               7  u8   bits from 0 on: again, has_key, may_write,
- *                       linearizable, continues, is_confined, migrates
+ *                       continues, is_confined, migrates; two for the level
  *               8  u32  limit     (LIST: entries of a page)
  *              12  u64  after     (LIST: seq. SQL: raft's index of the database's CREATE, or 0)
  *              20  u32  timeout_ms
@@ -38,7 +38,7 @@
  *                      come all the same
  *
  * A frame is valid if and only if its type is one of these, no field reaches
- * beyond it, none is left over, and op, slot, flags are in range. A slot has
+ * beyond it, none is left over, and op and slot are in range. A slot has
  * one request at a time. Strings and blobs point into the frame: copy what is
  * to outlive it. Errors: FLO_PROTOCOL; FLO_TOOBIG, FLO_NOMEM from encoding. */
 #ifndef FLOTILLA_SQL_FRAMES_H
@@ -47,6 +47,7 @@
 #include <stdint.h>
 
 #include "core/buf.h"
+#include "core/read_page.h"
 #include "core/wire.h"
 
 #define SQL_FRAME_MAX (8u << 20)
@@ -89,7 +90,8 @@ struct sql_request
     uint8_t slot;
     bool again;   /* a process that was killed may have done it */
     bool has_key; /* LIST: only entries of this key */
-    bool may_write, linearizable;
+    bool may_write;
+    enum read_level level;
     bool continues; /* the stream that this slot has kept */
     bool is_confined; /* see confine.h */
     bool migrates;    /* a new stream of libSQL's protocol has foreign keys off */
@@ -112,6 +114,11 @@ struct sql_request
 #define SQL_TEXT_NOT_RUN \
     "This request was not run. If no earlier one was to commit, the transaction is rolled back: begin " \
     "again. Otherwise it may or may not have been written"
+
+/* A fresh read is refused after this time, as by the extension without a busy timeout. Commands cut the text off,
+ * and name their own option. */
+#define SQL_FRESH_MS 5000
+#define SQL_TEXT_LOCAL "level=local (for libSQL, /_libsql/NAME/local/db) reads what this node has, which may be old"
 
 struct sql_answer
 {

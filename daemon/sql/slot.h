@@ -39,7 +39,8 @@ struct sql_connection
         const char *own; /* the literal that it was compiled from; NULL: a client's statement */
     } compiled[SQL_COMPILED];
     unsigned next;                /* of these, the one to be replaced */
-    bool linearizable, pipelines; /* the extension's options */
+    enum read_level level;        /* the extension's options: this, */
+    bool pipelines;               /* and this */
     bool is_confined;             /* see confine.h */
     bool is_spoiled;              /* it is closed when the stream ends */
 };

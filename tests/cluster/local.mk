@@ -151,6 +151,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_first_steps.py \
     tests/cluster/test_page.py \
     tests/cluster/test_forward.py \
+    tests/cluster/test_fresh_http.py \
     tests/cluster/test_stopped.py \
     tests/cluster/test_killloop.py \
     tests/cluster/test_holders.py \

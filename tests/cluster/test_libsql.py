@@ -24,7 +24,7 @@ from ports import free_base_port
 MODULES = pathlib.Path(os.environ.get("TEST_CLIENT_MODULES", "/nonexistent")).absolute()
 SQLD = next(MODULES.glob("@sqld/linux-*/sqld"), None)
 MANUAL = (harness.SOURCE / "doc/clients.md").read_text()
-MANUAL_URL = "http://127.0.0.1:7401/_libsql/app/local/db"
+MANUAL_URL = "http://127.0.0.1:7401/_libsql/app/fresh/db"
 LIMIT_S = 90 * SLOWNESS
 # The programs end too soon for V8's optimizing compilers to pay off.
 NODE = ["node", "--no-opt", "--liftoff-only"]
@@ -154,7 +154,7 @@ class TestLibsql(harness.ClusterTest):
     def balanced_url(self):
         """Of a new database, self.database."""
         self.create(self.database)
-        return f"{self.balancer.url}/_libsql/{self.database}/linearizable/db"
+        return f"{self.balancer.url}/_libsql/{self.database}/fresh/db"
 
     def sqld_url(self):
         """Of a new server."""
@@ -241,7 +241,7 @@ class TestLibsql(harness.ClusterTest):
         self.run_cli("create", "tenants")
         self.run_cli("create", name)
         base = f"http://127.0.0.1:{self.cluster.leader().http_port}/_libsql/{name}"
-        for end in ("local/db", "local/db/", "linearizable/db", "linearizable/db/"):
+        for end in ("local/db", "fresh/db", "fresh/db/", "linearizable/db/"):
             for code in EXAMPLES:
                 output_of(self.example(code, f"{base}/{end}"), DB_TOKEN=self.token)
         self.assertEqual(self.value(f"{base}/local/db/", "SELECT count(*) FROM note"), str(4 * len(EXAMPLES)))

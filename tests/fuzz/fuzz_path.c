@@ -35,7 +35,9 @@ static void check_url(const char *text, const char *level, const char *end)
     REQUIRE(http_path_op(path) == SQL_PIPELINE);
     REQUIRE(http_path_match(&request, "/_db/*/v2/pipeline", path, &p));
     REQUIRE(strcmp(p.name, is_valid ? name : "") == 0);
-    REQUIRE(p.linearizable == (strcmp(level, "local") != 0) && p.migrates == (strcmp(level, "migration") == 0));
+    REQUIRE(p.migrates == (strcmp(level, "migration") == 0));
+    REQUIRE(p.level == (p.migrates ? READ_LINEARIZABLE : strcmp(level, "local") == 0 ? READ_LOCAL
+                        : strcmp(level, "fresh") == 0 ? READ_FRESH : READ_LINEARIZABLE));
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
@@ -49,6 +51,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     check_path("/_db/*/v2", text);
     for (size_t i = 0; i < sizeof ends / sizeof ends[0]; i++) {
         check_url(text, "local", ends[i]);
+        check_url(text, "fresh", ends[i]);
         check_url(text, "linearizable", ends[i]);
         check_url(text, "migration", ends[i]);
     }
