@@ -13,6 +13,7 @@ from distant import DistantTest
 from harness import SLOWNESS, Timed, parse, wait_for
 
 READ = "SELECT max(n) FROM t"
+LINGER_S = 2  # more than READ_LINGER_MS
 
 
 class FreshTest(DistantTest):
@@ -53,6 +54,11 @@ class FreshTest(DistantTest):
 
     def has_lease(self, node):
         return struct.unpack_from("q", (self.cluster[node].dir / "flotilla.id.reads").read_bytes(), 8)[0] != 0
+
+    def outlast_readers(self, node):
+        """A lease may still be on its way to an earlier reader."""
+        time.sleep(LINGER_S)
+        wait_for("the lease's end", lambda: not self.has_lease(node))
 
     def cut_off(self, node):
         self.ok(self.sql(1, "INSERT INTO t VALUES (1)"))
@@ -102,7 +108,7 @@ class TestWithMajority(FreshTest):
         self.assertEqual(self.sql(3, READ, database="never")[0], 404)
 
     def test_a_relayed_request_keeps_its_level(self):
-        wait_for("the lease's end", lambda: not self.has_lease(3))
+        self.outlast_readers(3)
         baton = self.ok(self.sql(3, "PRAGMA foreign_keys = ON", "?level=local", baton=None))["baton"]
         baton = self.ok(self.sql(2, READ, "?level=local", baton=baton))["baton"]
         self.assertFalse(self.has_lease(3))
@@ -110,7 +116,7 @@ class TestWithMajority(FreshTest):
         wait_for("a lease on the stream's node", lambda: self.has_lease(3))
 
     def test_writers_and_local_readers_take_no_lease(self):
-        wait_for("the lease's end", lambda: not self.has_lease(2))
+        self.outlast_readers(2)
         requests = {
             "sql": lambda n: self.sql(2, f"INSERT INTO t VALUES ({n})"),
             "stream": lambda n: self.sql(2, f"BEGIN IMMEDIATE; INSERT INTO t VALUES ({n}); COMMIT", baton=None),
@@ -133,6 +139,7 @@ class TestWithMajority(FreshTest):
         end = time.monotonic() + 2
         while time.monotonic() < end:
             self.assertEqual(self.value(self.sql(2, READ)), 1)
+        self.revive()
 
 
 class TestCutOff(FreshTest):
