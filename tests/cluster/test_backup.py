@@ -393,7 +393,7 @@ class TestCurrent(BackupTest):
         self.assertEqual(query(self.path, "SELECT n FROM t"), rows)
 
     def command_warns(self):
-        done = self.cluster.cli("backup", self.database, str(self.path), "--force",
+        done = self.cluster.cli("backup", self.database, str(self.path), "--force", "--local",
                                 "--dir", str(self.cluster.dir))
         warns = "later ones may be committed" in done.stderr
         self.assertEqual(done.returncode, 4 if warns else 0, done.stderr)
@@ -413,18 +413,22 @@ class TestCurrent(BackupTest):
         self.hold_back(node)
         self.assertFalse(self.command_warns())  # it takes another node
         tar = self.ask(node, f"/_backup?match={self.database}")
-        self.assert_answer(self.ask(node), [], "unknown")
+        fresh = self.ask(node)
+        self.assert_answer(self.ask(node, f"/_db/{self.database}/backup?level=local"), [], "unknown")
+        refusal = fresh.getresponse()
+        self.assertEqual(refusal.status, 503)
+        self.assertIn(b"level=local", refusal.read())
         with self.assertRaises((http.client.IncompleteRead, ConnectionError)):  # it has no other way to say so
             tar.getresponse().read()
 
-    def test_without_a_majority_it_is_made_and_says_so(self):
+    def test_without_a_majority_a_local_one_is_made_and_says_so(self):
         self.writer.sql("INSERT INTO t VALUES (1)")
         self.cluster.wait_converged(self.database)
         node, other = self.cluster.followers()
         for gone in self.cluster.leader(), other:
             gone.kill()
         self.assertTrue(self.command_warns())
-        self.assert_answer(self.ask(node), [(1,)], "unknown")
+        self.assert_answer(self.ask(node, f"/_db/{self.database}/backup?level=local"), [(1,)], "unknown")
 
 
 class TestCommandBackup(BackupTest):

@@ -551,8 +551,8 @@ class TestBadDays(BadDays):
         wait_for("its worker to end", lambda: worker_is_gone(worker), 2)
         node.start()
 
-    # Without a majority writes and linearizable reads are refused in time, and reads
-    # of this node go on at once, though writers wait.
+    # Without a majority writes and linearizable reads are refused in time, and local
+    # reads go on at once, though writers wait.
     @suite.alone
     def test_no_majority(self):
         node = self.cluster.followers()[0]
@@ -567,7 +567,7 @@ class TestBadDays(BadDays):
             t.start()
         wait_for("all of them to wait",
                  lambda: (s := kv(node))["running"] + s["queued"] == len(threads))
-        a = self.ask(node, "GET", f"/{made}")
+        a = self.ask(node, "GET", f"/{made}?level=local")
         self.assertEqual(a.status, 200, a)
         self.assertEqual(answers, [], "it had to wait for the others")
         for t in threads:
