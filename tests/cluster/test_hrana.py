@@ -591,8 +591,9 @@ class TestFaults(HranaTest):
         node = self.cluster[1]
         node.start(wait=False)
         wait_for("an answer", lambda: node.http("/livez"))
-        self.refused("STARTING", lambda: Stream(self, base="/_db/unheard").sql("SELECT 1"), 503)
-        for route in "backup", "pages", "history":
+        self.refused("SQLITE_BUSY", lambda: Stream(self, base="/_db/unheard").sql("SELECT 1"), 503)
+        self.refused("STARTING", lambda: Stream(self, base="/_libsql/unheard/local/db").sql("SELECT 1"), 503)
+        for route in "backup?level=local", "pages", "history":
             status, answer = node.http(f"/_db/unheard/{route}")
             self.assertEqual((status, answer["error"]["code"]), (503, "starting"), route)
         self.assertEqual(node.http("/_raft/force-resync?from=1&db=unheard", "POST")[0], 503)

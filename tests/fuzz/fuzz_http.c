@@ -482,6 +482,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         node.loop = uv_default_loop();
         node.catalog = &no_databases;
         node.config = &no_settings;
+        node.settings.read = READ_LOCAL; /* it has no cluster to ask */
         node.sql[ROLE_READ] = node.sql[ROLE_WRITE] = node.sql[ROLE_ADMIN] = &service;
         REQUIRE(mhd != NULL);
     }

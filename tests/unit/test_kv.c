@@ -350,7 +350,7 @@ static void test_frames(void **state)
     assert_int_equal(f.request.write, ~0ull);
     assert_string_equal(f.request.id, "an id");
     assert_memory_equal(f.request.body.data, "body", 4);
-    for (unsigned at = 4; at < 8; at++) { /* type, op, slot, flags */
+    for (unsigned at = 4; at < 7; at++) { /* type, op, slot; every bit of the flags has a meaning */
         uint8_t right = b.data[at];
         b.data[at] = 199;
         assert_int_equal(sql_decode(b.data, b.len, &f, &n), FLO_PROTOCOL);
