@@ -185,7 +185,7 @@ class TestSurvivor(WholeTest):
         archive = http.client.HTTPConnection("127.0.0.1", self.node.http_port, timeout=60)
         self.addCleanup(archive.close)
         archive.request("GET", "/_backup?match=unheard-of")
-        self.assertIn("may lack databases", self.cli("backup", "--all", self.folder, code=4))
+        self.assertIn("may lack databases", self.cli("backup", "--all", self.folder, "--local", code=4))
         self.assertEqual(self.copied("app"), 7)
         self.assertEqual(archive.getresponse().status, 503)
         dump = self.cluster.cli("sql", "app", ".dump", "--timeout", "1")
@@ -194,7 +194,7 @@ class TestSurvivor(WholeTest):
         self.node.kill()
         self.node.start(wait=False)
         harness.wait_for("its status", lambda: self.node.http("/status")[0] == 200, 60)
-        self.assertEqual([self.node.http(path)[0] for path in ("/_db", "/_db?level=local")], [503, 200])
+        self.assertEqual([self.node.http(path, limit=15)[0] for path in ("/_db", "/_db?level=local")], [503, 200])
         self.assertIn("nothing was copied", self.cli("backup", "--all", self.folder / "later", code=1))
 
 

@@ -190,6 +190,27 @@ int node_force_resync(struct node *n, const char *target, char *text,
     return len % 5 == 0 ? FLO_BUSY : FLO_OK;
 }
 
+/* For http_catch_up.c: this server cannot suspend a request, so its node is always current. */
+bool http_may_read(struct http_request *req, enum read_level, uint64_t, enum MHD_Result *)
+{
+    req->is_current = true;
+    return true;
+}
+
+enum read_level http_level(const struct http_request *)
+{
+    return READ_FRESH;
+}
+
+enum MHD_Result http_catch_up(struct http_request *)
+{
+    return MHD_NO;
+}
+
+void http_catch_up_end(struct http_catch_up *)
+{
+}
+
 /* ---- A key-value service that answers at once ------------------------------------------- */
 
 #define KV_BODY_MAX 4096
@@ -482,7 +503,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         node.loop = uv_default_loop();
         node.catalog = &no_databases;
         node.config = &no_settings;
-        node.settings.read = READ_LOCAL; /* it has no cluster to ask */
         node.sql[ROLE_READ] = node.sql[ROLE_WRITE] = node.sql[ROLE_ADMIN] = &service;
         REQUIRE(mhd != NULL);
     }
