@@ -176,7 +176,7 @@ struct wire_blob
 #define WIRE_READ(F) F(str, db) F(u32, timeout_ms)
 
 /* As READ, but the node's read lease will do, and is asked for (daemon/db/read_lease.h). FLO_SHUTDOWN: the daemon
- * does not have the files, so the client asks as a guest. */
+ * does not have the files or the log, so the client asks as a guest. */
 #define WIRE_READ_FRESH(F) WIRE_READ(F)
 
 /* Wait until every fresh read sees this committed transaction. Also from a member or a guest to the leader, since

@@ -212,11 +212,13 @@ int create_find_file(struct replicated *r)
 
 int create_look(struct replicated *r)
 {
+    bool had_begun = r->has_begun_read;
     int rc = lock_confirm_read(r);
 
     if (rc == SQLITE_OK && r->absent) {
         rc = create_find_file(r);
     }
+    r->has_begun_read = had_begun || create_is_empty(r); /* else this read goes on to the WAL's lock */
     return rc == SQLITE_OK ? lock_check_files(r) : rc;
 }
 

@@ -19,6 +19,7 @@
 #include "daemon/db/db.h"
 #include "daemon/db/db_perms.h"
 #include "daemon/db/read_lease.h"
+#include "daemon/db/upkeep.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/proposal.h"
 #include "daemon/members/standing.h"
@@ -185,6 +186,8 @@ static void check_apply(struct session *s, struct db *db)
         s->op_txid = db != NULL ? db->fsm.txid : 0;
         s->op = OP_WAIT;
         check_wait(s, db);
+    } else if (s->op_is_fresh && !upkeep_takes_entries(s->owner->node->upkeep)) {
+        op_end(s, FLO_SHUTDOWN, 0, "this node is behind, and has no room for Raft's log"); /* a guest needs no log */
     }
 }
 

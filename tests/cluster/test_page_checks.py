@@ -121,7 +121,8 @@ class TestCorrupt(PageTest):
             with open(f"{self.path}-wal", "r+b") as wal:
                 os.pwrite(wal.fileno(), b"X", wal.read().rindex(b"of a guest"))
             guest.call("close", "main")
-        self.assert_refused(self.client(self.node))
+        self.assert_refused(self.client(self.node, read="local"))
+        self.assertEqual(self.client(self.node).one("SELECT v FROM t WHERE id = 1000"), "of a guest")
 
     def test_a_page_that_an_open_transaction_has_spilled(self):
         client, wal = self.client(self.node), self.path.with_name(self.path.name + "-wal")

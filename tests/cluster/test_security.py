@@ -786,7 +786,7 @@ class TestUsers(SecureTest):
             writer.sql(f"PRAGMA user_version = {version}")
             reader.send("sql", "main", "PRAGMA user_version", ())
         self.client(3, "shown").sql("SELECT * FROM t")
-        self.assertEqual(self.cluster[3].http("/_raft/lame-duck?grace=0s&duration=0s", "POST")[0] // 100, 2)
+        self.assertEqual(self.cluster[3].http("/_raft/lame-duck?grace_ms=0&duration_ms=0", "POST")[0] // 100, 2)
         wait_for("the drain", lambda: self.client(3, "shown").one("SELECT lame_duck FROM flotilla_status") == "drained")
         for version in 1, 2, 3:
             change(version)
