@@ -40,7 +40,7 @@ void ambush_at(enum ambush_moment moment)
 {
     struct ambush *a = &ambushes[sim.cur->node];
 
-    if (sim.healing || sim.now >= a->until || a->moment != moment || a->skip-- > 0) {
+    if (sim.healing || sim.cur->only_reads || sim.now >= a->until || a->moment != moment || a->skip-- > 0) {
         return;
     }
     a->until = 0;

@@ -26,6 +26,7 @@ struct app
     sqlite3 *db;
     sqlite3 *side;  /* its connection to side.db, or NULL */
     bool attaches;  /* there, app.db is the main database */
+    enum read_level level, side_level; /* of the two connections */
     bool pipelines; /* PRAGMA flotilla_pipeline: its transactions may read uncommitted rows */
     bool resting;   /* between two operations */
     bool done;
@@ -44,7 +45,9 @@ int sql_run(sqlite3 *db, const char *sql);
 int sql_ask(sqlite3 *db, const char *sql, int64_t *x, int64_t *y);
 void sql_rollback(sqlite3 *db);
 void app_open(struct app *a);
+void app_close(struct app *a);
 int app_pipeline(struct app *a);
+int read_fresh(struct app *a);
 int read_linearizable(struct app *a);
 void pause_ms(uint64_t low, uint64_t high);
 
@@ -55,6 +58,8 @@ extern uint64_t acknowledged; /* the highest n */
 
 /* Gives a new connection the SQL functions that the writes call. */
 void write_prepare(struct app *a);
+
+void write_acknowledge(const struct intent *it); /* of either database */
 
 enum fate fate_of(int rc); /* of a commit that has returned rc */
 
@@ -79,6 +84,8 @@ void tokens_ask_any(sqlite3 *db);
 
 /* ---- side.c ---- */
 
+void side_acknowledge_write(uint64_t version);
+bool side_is_written(void); /* a write has been acknowledged */
 int side_look(struct app *a);
 int side_write(struct app *a);
 int side_make(struct app *a); /* without a write */

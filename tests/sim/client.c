@@ -86,6 +86,11 @@ void app_open(struct app *a)
     if (sim.scripted) {
         return;
     }
+    a->level = a->proc->only_reads || (nodes[a->node].reading == READ_STEADILY && chance(800)) || chance(100)
+                   ? READ_AS_NODE : READ_LOCAL;
+    if (a->level == READ_LOCAL) {
+        sql_run(a->db, "PRAGMA flotilla_read=local");
+    }
     sqlite3_busy_timeout(a->db, chance(200) ? 0 : (int)rnd_between(200, 5000));
     if (chance(300)) {
         sql_run(a->db, "PRAGMA cache_size=8");
@@ -96,7 +101,7 @@ void app_open(struct app *a)
     }
 }
 
-static void app_close(struct app *a)
+void app_close(struct app *a)
 {
     sqlite3_close(a->db);
     a->db = NULL;
@@ -138,14 +143,41 @@ static int64_t read_snapshot(struct app *a)
     return n;
 }
 
-static void read_local(struct app *a)
+/* It sees all that was acknowledged to anybody before it began. */
+int read_fresh(struct app *a)
 {
-    if (read_snapshot(a) >= 0) {
+    const struct trail *t = &a->proc->trail;
+    uint64_t before = acknowledged, began = sim.now;
+    int64_t n, h;
+
+    a->proc->trail = (struct trail){0};
+    if (!a->proc->only_reads) {
+        n = read_snapshot(a);
+    } else if (sql_ask(a->db, "SELECT n, h FROM meta", &n, &h) == SQLITE_OK) {
+        check_seen(a->node, (uint64_t)n, (uint64_t)h, false);
+    }
+    if (n < 0) {
+        count(read_refused);
+        return SQLITE_ERROR;
+    }
+    sim.counters[t->read ? COUNT_read_as_guest : t->asked_fresh ? COUNT_read_asked : COUNT_read_by_lease]++;
+    if ((uint64_t)n < before) {
+        broken("client %d.%d: a fresh read of %.6f s sees %lld after %llu was acknowledged", a->node + 1, a->k,
+               (double)began / 1e6, (long long)n, (unsigned long long)before);
+    }
+    return SQLITE_OK;
+}
+
+static void read_plainly(struct app *a)
+{
+    if (a->level != READ_LOCAL) {
+        read_fresh(a);
+    } else if (read_snapshot(a) >= 0) {
         count(read_local);
     }
 }
 
-/* It sees all that was acknowledged to anybody before it began. */
+/* The same, without relying on clocks. */
 int read_linearizable(struct app *a)
 {
     uint64_t before = acknowledged;
@@ -154,7 +186,7 @@ int read_linearizable(struct app *a)
     if (sql_run(a->db, "PRAGMA flotilla_read=linearizable") == SQLITE_OK) {
         n = read_snapshot(a);
     }
-    sql_run(a->db, "PRAGMA flotilla_read=local");
+    sql_run(a->db, a->level == READ_LOCAL ? "PRAGMA flotilla_read=local" : "PRAGMA flotilla_read=fresh");
     if (n < 0) {
         return SQLITE_ERROR;
     }
@@ -235,7 +267,7 @@ static void act(struct app *a)
         case WORK_CLOSE: app_close(a); break;
         case WORK_TOKEN: tokens_ask_any(a->db); break;
         case WORK_SIDE: side_act(a); break;
-        default: read_local(a); break;
+        default: read_plainly(a); break;
     }
 }
 
@@ -367,11 +399,12 @@ void client_up(int i, int k)
     if (nodes[i].clients[k] != NULL || node_is_gone((unsigned)i)) {
         return;
     }
-    *a = (struct app){.node = i, .k = k, .proc = proc_new(i, false)};
+    *a = (struct app){.node = i, .k = k, .proc = proc_new(i, false), .side_level = READ_LINEARIZABLE};
     a->proc->slot = k;
     nodes[i].unpowered = false;
     a->coro = coro_start(a->proc, rnd_below(100000), client_main, a);
     nodes[i].clients[k] = a->proc;
+    reader_up(i);
 }
 
 void client_kill(int i, int k, bool silently)

@@ -30,6 +30,7 @@ void log_event(enum log_level level, const char *event, const char *fmt, ...)
 
     (void)level;
     note("node %d %s", sim.cur->node + 1, event);
+    sim.counters[COUNT_reader_barred] += strcmp(event, "reader_lags") == 0;
     if (sim.trace) {
         va_start(ap, fmt);
         vsnprintf(text, sizeof text, fmt, ap);
@@ -76,6 +77,7 @@ static void settings_for(int i, struct settings *s)
     s->scrub_interval_ms = 86400000;
     s->close_after_ms = sim.close_after_ms;
     s->history_s = sim.has_history ? 86400 : 0;
+    s->read = READ_FRESH;
     s->max_clients = 512;
     s->buffer_size = 1000;
     s->drain_grace_ms = (uint32_t)rnd_below(500);
@@ -246,6 +248,7 @@ void node_power_loss(int i)
     for (int k = 0; k < SIM_CLIENTS; k++) {
         client_kill(i, k, true);
     }
+    reader_lose_power(i);
     runners_lose_power(i);
     daemon_end(i, true);
     nodes[i].boot++;

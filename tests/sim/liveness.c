@@ -26,6 +26,7 @@
 #define PROGRAM_US 5000000 /* more time, for a lease to run out twice */
 #define STEADY_US 6000000
 #define FULL_US 3000000 /* a leader's thin links may be full for so long after the recovery */
+#define DELAYED_US 1000000 /* a sick reader may hold up the writers for so long after the recovery, in all */
 #define LOOK_US 100000
 #define ELECTIONS_MAX 2 /* for each sick node */
 #define SNAPSHOT_BYTES (400u << 10)
@@ -259,15 +260,31 @@ static void check_clients(int i, uint64_t recovered_at)
     }
 }
 
+static void check_reader(int i, uint64_t recovered_at)
+{
+    uint64_t since = reader_trying_since(i);
+
+    if (sim.now > (since > recovered_at ? since : recovered_at) + gap_us()) {
+        broken("healthy node %d could not be read for %llu ms", i + 1, (unsigned long long)(sim.now - since) / 1000);
+    }
+}
+
 static void watch(uint64_t recovered_at, uint64_t until)
 {
+    uint64_t excused_us = 0;
+
     while (sim.now + LOOK_US < until) {
         run_until(sim.now + LOOK_US);
         truth_observe();
         watch_thin_leader(recovered_at);
+        excused_us = sim.now < recovered_at ? writers_delayed_us() : excused_us;
+        if (writers_delayed_us() - excused_us > n_sick * DELAYED_US) {
+            broken("sick readers keep delaying the writers");
+        }
         for (int i = 0; i < (int)sim.n; i++) {
             if (!sick.nodes[i] && sim.now >= recovered_at) {
                 check_clients(i, recovered_at);
+                check_reader(i, recovered_at);
                 if (sim.now > full_at + GAP_US) {
                     truth_check(i);
                 }

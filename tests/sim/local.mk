@@ -11,7 +11,7 @@ tests_sim_sim_SOURCES = \
     tests/sim/keeper.c tests/sim/leases.c tests/sim/programs.h tests/sim/runners.c \
     tests/sim/doom.c tests/sim/handover.c tests/sim/histories.c tests/sim/parcels.c tests/sim/rebuild.c \
     tests/sim/copies.c tests/sim/lives.c tests/sim/side.c tests/sim/swarm.c tests/sim/swarm.h tests/sim/tokens.c \
-    tests/sim/schedules.c tests/sim/script.c tests/sim/script.h \
+    tests/sim/fresh.c tests/sim/schedules.c tests/sim/script.c tests/sim/script.h \
     runner/catch_up.c runner/reporter.c runner/singleton.c \
     $(extension_sources)
 # These calls go to files in this folder.
@@ -28,6 +28,8 @@ SIM_WRAP = open close socket connect send recv poll nanosleep usleep \
     commit_collected connection_set_changes gate_admits_own record_decode fence_try_lock fence_unlock \
     raft_guard_apply replica_collect_pending replica_forget_pending replica_settle lease_parcel_offer guest_check_begin \
     drop_begin peers_ask_leader leader_take_offer \
+    this_process read_page_take read_view_update read_lease_applies read_lease_step readers_handle \
+    proposals_hear_unread fresh_end_commit \
     lstat db_stat openat pwrite journal_begin store_append store_put_snapshot store_truncate
 tests_sim_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_WRAP:%=-Wl,--wrap=%)
 tests_sim_sim_LDADD = $(DAEMON_LIBS)

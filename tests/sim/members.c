@@ -60,6 +60,7 @@ void members_order(enum member_verb verb, int i, bool standby)
     order = (struct member_order){.verb = verb, .id = (uint32_t)i + 1, .standby = standby};
     node_address_of(i, order.address, sizeof order.address);
     if (verb == MEMBER_REMOVE) {
+        sim.counters[COUNT_reader_removed] += nodes[i].node != NULL && nodes[i].node->read_lease->until != 0;
         set_outside(i, true);
     }
     if (leader >= 0) {
@@ -322,8 +323,10 @@ void members_run(void)
 
     clients_setup();
     swarm_draw();
-    swarm_forgo(WITH_PARCEL_FAULTS); /* these two are ambushes */
+    swarm_forgo(WITH_PARCEL_FAULTS); /* these three bring faults of their own */
     swarm_forgo(WITH_INTERRUPTS);
+    swarm_forgo(WITH_LEASE_FAULTS);
+    fresh_draw();
     sim.drop = chance(500) ? (unsigned)rnd_below(30) : 0;
     sim.distance_us = chance(500) ? rnd_between(1000, 10000) : 0;
     raft_filter = filter;

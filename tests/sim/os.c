@@ -75,6 +75,7 @@ int __real_stat(const char *path, struct stat *st);
 
 static void pause_us(uint64_t us)
 {
+    us = machine_span_us(sim.cur, us);
     if (coro_current() != NULL) {
         coro_sleep(us);
     } else {
@@ -627,7 +628,7 @@ static void wake(void *c)
 int __wrap_poll(struct pollfd *p, nfds_t n, int ms)
 {
     struct end *e = ends[p->fd];
-    uint64_t deadline = sim.now + (uint64_t)ms * 1000;
+    uint64_t deadline = sim.now + machine_span_us(sim.cur, (uint64_t)ms * 1000);
     bool out = (p->events & POLLOUT) != 0;
 
     (void)n;

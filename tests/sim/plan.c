@@ -398,6 +398,7 @@ static void look(void *arg, uint64_t number)
 void plan_start(void)
 {
     swarm_draw();
+    fresh_draw();
     sim.drop = chance(700) ? (unsigned)rnd_below(60) : 0;
     sim.duplicate = chance(700) ? (unsigned)rnd_below(40) : 0;
     sim.delay = chance(700) ? (unsigned)rnd_below(40) : 0;

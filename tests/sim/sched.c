@@ -109,7 +109,7 @@ void broken(const char *fmt, ...)
     abort();
 }
 
-/* ---- Suspension ------------------------------------------------------------------ */
+/* ---- Suspension and drift -------------------------------------------------------- */
 
 /* The simulation's own processes run on one that is never suspended. */
 static const struct sim_node *machine_of(const struct proc *p)
@@ -132,14 +132,34 @@ void machine_suspend(int node, uint64_t us, bool is_frozen)
     }
 }
 
+static uint64_t awake_us(const struct sim_node *n)
+{
+    return (sim.now > n->wakes_at ? sim.now : n->wakes_at) - n->suspended_us;
+}
+
+void machine_drift(int node, int per_thousand)
+{
+    nodes[node].drift = per_thousand;
+    nodes[node].drifts_since = awake_us(&nodes[node]);
+}
+
+/* A suspension is counted at the true rate. */
 uint64_t machine_clock_us(const struct proc *p, clockid_t clock)
 {
     const struct sim_node *n = machine_of(p);
+    uint64_t gained_us = (uint64_t)((int64_t)(awake_us(n) - n->drifts_since) * n->drift / 1000);
 
     if (clock == CLOCK_BOOTTIME && n->frozen_us == 0) {
-        return sim.now;
+        return sim.now + gained_us;
     }
-    return (sim.now > n->wakes_at ? sim.now : n->wakes_at) - (clock == CLOCK_BOOTTIME ? n->frozen_us : n->suspended_us);
+    return awake_us(n) + gained_us + (clock == CLOCK_BOOTTIME ? n->suspended_us - n->frozen_us : 0);
+}
+
+uint64_t machine_span_us(const struct proc *p, uint64_t us)
+{
+    int drift = machine_of(p)->drift;
+
+    return drift == 0 ? us : us * 1000 / (uint64_t)(1000 + drift) + 2; /* never too short for the rounding */
 }
 
 /* ---- Events ------------------------------------------------------------------------ */

@@ -35,6 +35,11 @@ enum { L = CLIENT(1, 0), M = CLIENT(1, 1), A = CLIENT(2, 0), B = CLIENT(2, 1), C
 #define OVERLAP                                                                                         \
     {DISTANCE, 0, 20}, {PASS, 0, 6000}, SHARE(L), SHARE(M), SHARE(L), SHARE(M), GO(L, write_statement), \
         UNTIL("client 1.0 sends PENDING"), {PASS, 0, 15}, GO(M, write_statement)
+/* A connection's first statement asks for a read lease. It lapses while these wait. */
+#define SETTLED WRITE(L), WRITE(A), WRITE(C), {PASS, 0, 2500}
+#define HOLDER(node) {READS, node}, {PASS, 0, 300}
+#define GRANTED(node) UNTIL("node " #node " is granted a read lease")
+#define LOOK {PASS, 0, 50} /* the readers have their turn before all is healed */
 /* Too short to pass for a stall. */
 #define NAP(node) {SUSPEND, node, 100}, {PASS, 0, 125}
 
@@ -267,6 +272,43 @@ const struct script scripts[] = {
     {"frozen-leader-reads-pipelined",
      {SHARE(L), PIPELINE(L), SQL(L, "PRAGMA flotilla_read=linearizable", SQLITE_OK), {FREEZE, 1, 5000}, {CUT, 1},
       WRITE(C), SQL(L, "BEGIN IMMEDIATE; SELECT n FROM meta; COMMIT", SQLITE_LOCKED)}},
+
+    /* ---- Read leases: the readers judge what they see ---- */
+    {"holder-misses-leaders-write", {SETTLED, HOLDER(3), {CUT, 3}, WRITE(L), LOOK}},
+    {"holder-misses-followers-write", {SETTLED, HOLDER(3), {CUT, 3}, WRITE(A), LOOK}},
+    {"holder-misses-guests-write", {SETTLED, HOLDER(3), {KILL, 2}, BEGIN(A), {SLOW_JOBS, 3, 999}, COMMIT(A, SQLITE_OK), LOOK}},
+    {"holder-misses-joint-commit", {HOLDER(3), BEGIN_JOINT_A, {PASS, 0, 200}, {CUT, 3}, COMMIT(A, SQLITE_OK), LOOK}},
+    {"holder-misses-token",
+     {SETTLED, HOLDER(3), BEGIN(A), {CUT, 3}, ANSWERED_A, {FAIL, A, SQLITE_IOERR_WRITE, "xWrite"},
+      {EXPECT, A, OUTCOME_UNKNOWN}, LOOK}},
+    {"holder-misses-remake",
+     {SETTLED, SIDE(L), HOLDER(3), {CUT, 3}, DO(L, side_drop, SQLITE_OK), SIDE(A), LOOK}},
+    {"holder-misses-handover",
+     {SETTLED, HOLDER(3), BEGIN(A), GRANTED(3), {CUT, 3}, ANSWERED_A, {TRANSFER, 1, 2}, {EXPECT, A, SQLITE_OK}, LOOK}},
+    {"holder-misses-handover-and-remake",
+     {SETTLED, SIDE(L), HOLDER(3), GRANTED(3), {CUT, 3}, {TRANSFER, 1, 2}, {PASS, 0, 20}, DO(A, side_drop, SQLITE_OK),
+      SIDE(A), LOOK}},
+    {"holder-follows-new-leader",
+     {SETTLED, HOLDER(3), GRANTED(3), {FAIL, 2, 1, "request for a read lease"}, {TRANSFER, 1, 2}, {PASS, 0, 80},
+      {CUT, 3}, WRITE(A), LOOK}},
+    {"holder-is-deposed-leader",
+     {SETTLED, HOLDER(1), {PAUSE, 3}, {TRANSFER, 1, 3}, {PASS, 0, 300}, {CUT, 1}, {RESUME, 3}, WRITE(C), LOOK}},
+    {"holder-is-removed",
+     {SETTLED, HOLDER(3), GRANTED(3), {CUT, 3}, {ORDER, 3, MEMBER_REMOVE}, {PASS, 0, 60}, {TRANSFER, 1, 2},
+      {PASS, 0, 40}, WRITE(A), LOOK}},
+    {"holder-has-slow-clock",
+     {{DRIFT, 1, SIM_DRIFT}, {DRIFT, 3, -SIM_DRIFT}, SETTLED, HOLDER(3), {CUT, 3}, WRITE(L), LOOK}},
+    {"holder-hears-grant-late",
+     {SETTLED, HOLDER(3), GRANTED(3), {PAUSE, 3}, {PASS, 0, 150}, {CUT, 3}, {RESUME, 3}, WRITE(L), LOOK}},
+    {"holder-is-suspended", {SETTLED, HOLDER(3), {SUSPEND, 3, 1000}, {CUT, 3}, WRITE(L), {PASS, 0, 1200}}},
+    {"holder-is-behind-its-grant", {SETTLED, {DEAFEN, 3, 400}, WRITE(L), HOLDER(3)}},
+    {"holder-has-slow-replica", {SETTLED, HOLDER(3), {SLOW_JOBS, 3, 999}, WRITE(L), LOOK}},
+    {"holder-gets-parcel", {SETTLED, HOLDER(3), {PARCELS}, {SLOW_JOBS, 3, 999}, WRITE(L), LOOK}},
+    /* With four voters no follower commits early, so the leader's horizon is below the promised entry. */
+    {"holder-comes-after-unread",
+     {{CHANGE, 4, MEMBER_ADD}, SETTLED, BEGIN(A), {DEAFEN, 1, 60}, {DEAFEN, 3, 400}, GO(A, write_commit),
+      UNTIL("node 2 hears UNREAD"), {READS, 3}, {EXPECT, A, SQLITE_OK}, LOOK},
+     .n_late = 1},
 
     /* ---- Reads and tokens of a dropped database ---- */
     {"token-after-lost-fence",

@@ -244,6 +244,9 @@ static void take(const struct step *s)
         case STANDBY: members_change(MEMBER_ADD, node, true); break;
         case ORDER: members_order((enum member_verb)s->value, node, false); break;
         case WIPE: members_wipe(node); break;
+        case READS: reader_begin(node, PATIENCE_US); break;
+        case DRIFT: machine_drift(node, s->value); break;
+        case SLOW_JOBS: nodes[node].slow_jobs_until = sim.now + 1000 * (uint64_t)s->value; break;
         case DISTANCE: sim.distance_us = 1000 * (uint64_t)s->value; break;
         case PARCELS: sim.cut_early = 1000; break;
         case END: break;

@@ -44,6 +44,9 @@ enum verb {
     STANDBY,   /* the same for adding it without a vote */
     ORDER,     /* only give the order of a CHANGE */
     WIPE,      /* it starts with an empty directory */
+    READS,     /* its reader reads from now on, also whenever a write is acknowledged */
+    DRIFT,     /* its clocks gain `value` per thousand */
+    SLOW_JOBS, /* its replicas are slow for `value` ms, but its journal is not */
     DISTANCE,  /* `value` ms between any two nodes */
     PARCELS    /* each transaction that has the lock alone becomes a parcel */
 };

@@ -271,7 +271,8 @@ void shortcuts_check(const struct db *at_leader)
         const struct db *db = nodes[k].daemon != NULL && nodes[k].node->raft_started ? db_seen(nodes[k].node) : NULL;
         const struct lease *l = db != NULL ? db->lease : NULL;
 
-        if (l != NULL && l->state == LEASE_HELD && sim.now / 1000 < l->lock.renewed_until &&
+        if (l != NULL && l->state == LEASE_HELD &&
+            machine_clock_us(nodes[k].daemon, CLOCK_BOOTTIME) / 1000 < l->lock.renewed_until &&
             lease_is_sound(l) && lease_is_young(l) && q->holder_node != k + 1 &&
             !is_guest(q->holder_node) && at_leader->node->leader->ready_term >= l->lock.term) {
             broken("node %u has a renewed lease, and node %u the lock", k + 1, q->holder_node);

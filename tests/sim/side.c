@@ -1,5 +1,5 @@
 /* A second database, side.db, which applications drop and make anew. They have a second connection for it,
- * on which it is either the main database or attached to app.db. All its reads are linearizable.
+ * on which it is either the main database or attached to app.db. Its reads are linearizable or fresh.
  *
  * Its only content is user_version: the number of the last write, or 0 in a new database. A drop leaves
  * nothing to compare at the end, so the model follows the log: each commit and drop there is a version. */
@@ -15,6 +15,7 @@ static struct side_write
 } writes[INTENTS_MAX];
 static unsigned n_writes; /* they count from 1 */
 static uint64_t newest_version, acknowledged_version, dropped_version;
+static uint64_t acknowledged_write; /* its version; only a linearizable read must also see a drop */
 
 /* ---- The model --------------------------------------------------------------------------- */
 
@@ -58,6 +59,17 @@ static void acknowledge(uint64_t version)
     }
 }
 
+void side_acknowledge_write(uint64_t version)
+{
+    acknowledge(version);
+    acknowledged_write = version > acknowledged_write ? version : acknowledged_write;
+}
+
+bool side_is_written(void)
+{
+    return acknowledged_write != 0;
+}
+
 static void check_fresh(int64_t id, uint64_t before, const char *who)
 {
     uint64_t version = id == 0 ? dropped_version : writes[id].intent.n;
@@ -94,7 +106,7 @@ static int open_side(struct app *a)
     char side[160], text[200];
     int rc;
 
-    snprintf(side, sizeof side, "file:%s/side.db?flotilla_read=linearizable", nodes[a->node].dir);
+    snprintf(side, sizeof side, "file:%s/side.db?flotilla_read=%s", nodes[a->node].dir, read_level_name(a->side_level));
     snprintf(text, sizeof text, "%s/app.db", nodes[a->node].dir);
     rc = sqlite3_open_v2(a->attaches ? text : side, &a->side,
                          SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_URI, NULL);
@@ -120,7 +132,8 @@ static int read_version(struct app *a, int64_t *id)
 
 int side_look(struct app *a)
 {
-    uint64_t before = acknowledged_version;
+    bool is_fresh = a->side_level == READ_FRESH;
+    uint64_t before = is_fresh ? acknowledged_write : acknowledged_version;
     int rc = a->side != NULL ? SQLITE_OK : open_side(a);
     int64_t id;
 
@@ -129,7 +142,8 @@ int side_look(struct app *a)
     }
     if (rc == SQLITE_OK) {
         sim.counters[COUNT_side_read_without_daemon] += a->proc->trail.read;
-        check_fresh(id, before, "a linearizable read");
+        sim.counters[COUNT_side_read_fresh] += is_fresh;
+        check_fresh(id, before, is_fresh ? "a fresh read" : "a linearizable read");
     }
     return rc;
 }
@@ -146,6 +160,7 @@ static int commit_version(struct app *a)
         broken("too many writes");
     }
     snprintf(sql, sizeof sql, "PRAGMA %s.user_version=%u; COMMIT", schema_of(a), id);
+    it->is_of_side = true;
     a->proc->side_write = id;
     rc = sql_run(a->side, sql);
     a->proc->side_write = 0;
@@ -153,7 +168,7 @@ static int commit_version(struct app *a)
     it->fate = fate_of(rc);
     if (rc == SQLITE_OK) {
         sim.counters[COUNT_write_attached] += a->attaches;
-        acknowledge(it->n);
+        write_acknowledge(it);
     }
     tokens_keep(a->side, &before, it);
     return rc;
@@ -206,6 +221,7 @@ void side_act(struct app *a)
     a->proc->lease = 0;
     if (a->side == NULL) {
         a->attaches = chance(500);
+        a->side_level = a->level != READ_LOCAL && chance(600) ? READ_FRESH : READ_LINEARIZABLE;
     }
     if (what < 8 && swarm_has(WITH_DROPS)) {
         (void)side_drop(a);

@@ -14,7 +14,7 @@
  *   programs.h programs with a lease         parcels.c  small writes as large ones
  *   rebuild.c  what each disk can rebuild    doom.c     a minority never returns
  *   swarm.h    what a seed has at all        side.c     a database that is dropped
- *   lives.c    its drops and creations
+ *   lives.c    its drops and creations       fresh.c    readers, and their leases
  *   tokens.c   flotilla_committed()          script.h   schedules as tables
  *   members.c  members change while one is away
  *
@@ -38,6 +38,7 @@
 #define SIM_REGULARS 2 /* of them; the others write only in a rush */
 #define SIM_ZOMBIE 3   /* in the liveness phase, this one writes under a lease that has ended */
 #define SIM_GRACE_MS 2000 /* at most */
+#define SIM_DRIFT 52 /* per thousand, either way: the slowest clock counts just over 9/10 of the fastest */
 #define SIM_FDS 1024
 #define SIM_INDEXES 400000
 #define SIM_TXIDS 100000
@@ -49,7 +50,7 @@
 #define SIM_MEMBER_COUNTERS(X)                                               \
     X(member_added) X(member_promoted) X(member_demoted) X(member_removed)   \
     X(member_wiped) X(change_unfinished) X(record_presented)                 \
-    X(elected_after_change)
+    X(elected_after_change) X(reader_removed)
 #define SIM_CHAOS_COUNTERS(X)                                                \
     X(message_dropped) X(message_duplicated) X(message_delayed)              \
     X(message_cut) X(stream_cut) X(stream_fragmented)                        \
@@ -83,6 +84,10 @@
     X(write_attached) X(side_dropped) X(side_made_anew)                      \
     X(side_read_without_daemon) X(side_remade_unseen) X(dropper_cut_off)     \
     X(drop_without_lock) X(drop_traced)                                      \
+    X(read_by_lease) X(read_asked) X(read_as_guest) X(read_refused)          \
+    X(side_read_fresh) X(writer_waited) X(guest_waited) X(unread_promised)   \
+    X(wait_ended_by_time) X(slot_closed_large) X(slot_closed_slow)           \
+    X(reader_barred) X(read_lease_hit) X(read_after_unread) X(clock_drifted) \
     X(guest_unanswered) X(guest_link_cut) X(guest_link_reset)
 #define SIM_DOOM_COUNTERS(X) X(minority_destroyed) X(survivor_lacked_pages) X(survivor_crashed) \
     X(copy_restored) X(copy_restarted)
@@ -132,6 +137,7 @@ struct trail
     bool shared;      /* it has left something to a shared commit, or read behind one */
     uint64_t pending; /* the request of that PENDING; 0: answered, or none */
     bool commit_sent;
+    bool asked_fresh;
     /* with the daemon's files */
     bool took_over, beside;
     bool finisher_killed; /* another one had taken over the shared commit, and died */
@@ -144,6 +150,7 @@ struct proc
     int node; /* 0 …; -1: the simulation itself */
     int slot; /* of an application, among its node's */
     bool daemon;
+    bool only_reads; /* a reader of fresh.c */
     bool alive;
     uint64_t number;        /* never used twice */
     uint64_t stopped_until; /* SIGSTOP: its events wait */
@@ -184,6 +191,8 @@ struct sim
 };
 extern struct sim sim;
 
+enum reading { READ_NEVER, READ_IN_BURSTS, READ_STEADILY };
+
 /* One node: what outlives its daemon, and its daemon. */
 struct sim_node
 {
@@ -200,6 +209,10 @@ struct sim_node
     bool slow_disk, full_disk;
     uint64_t wakes_at, suspended_us; /* the end of the machine's last suspension, and the sum of all until then */
     uint64_t frozen_us;              /* the part of that sum which no clock has counted */
+    int drift;                       /* per thousand: so much faster do its clocks run */
+    uint64_t drifts_since;           /* in the time that it has been awake */
+    uint64_t slow_jobs_until;        /* its workers are late, but its journal is not */
+    enum reading reading;            /* fresh reads; local and linearizable ones go on regardless */
     bool low_disk; /* below min-free, but it still takes the log */
     bool torn; /* a part of what its journal writes is there */
     struct proc *clients[SIM_CLIENTS];
@@ -258,6 +271,8 @@ void coro_wake(struct coro *c);
  * as in some virtual machines. Nothing happens if the node is suspended already. */
 void machine_suspend(int node, uint64_t us, bool is_frozen);
 uint64_t machine_clock_us(const struct proc *p, clockid_t clock); /* CLOCK_MONOTONIC or CLOCK_BOOTTIME */
+void machine_drift(int node, int per_thousand);                   /* once for each node */
+uint64_t machine_span_us(const struct proc *p, uint64_t us);      /* how long its clocks take to count that */
 
 /* Run until there is nothing left to do, or `until`. */
 void run_until(uint64_t until);
@@ -452,6 +467,14 @@ void lives_offer_taken(struct node *leader, uint32_t from, uint64_t request, uin
 void lives_record_applied(uint64_t index, const struct record *r);
 void lives_check_node(int node);
 
+void fresh_draw(void); /* how each node is read, and how its clocks drift */
+void reader_up(int i);
+void reader_lose_power(int i);
+void reader_begin(int i, uint64_t us); /* it reads for so long */
+void readers_wake(void);               /* a write has been acknowledged */
+uint64_t reader_trying_since(int i);   /* its first try after its last read, or now */
+uint64_t writers_delayed_us(void);     /* how long healthy writers have been in long waits for readers */
+
 void shortcuts_start(void);
 void shortcuts_check(const struct db *at_leader); /* whose lock is held */
 
@@ -494,6 +517,7 @@ struct intent
 {
     enum fate fate;
     uint64_t n;
+    bool is_of_side;
 };
 #define INTENTS_MAX 20000
 extern struct intent intents[INTENTS_MAX];

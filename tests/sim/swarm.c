@@ -71,7 +71,7 @@ uint64_t swarm_disk_factor(int node)
 
 void swarm_compute(void)
 {
-    if (swarm_has(WITH_SLOW_STATEMENTS)) {
+    if (swarm_has(WITH_SLOW_STATEMENTS) && !sim.cur->only_reads) {
         coro_sleep(rnd_below(paces[sim.cur->node][sim.cur->slot].statement_us));
     }
 }
@@ -81,7 +81,7 @@ void swarm_preempt(void)
     const struct proc *p = sim.cur;
     const struct pace *pace;
 
-    if (p->slot >= SIM_CLIENTS) { /* a runner */
+    if (p->slot >= SIM_CLIENTS) { /* a runner or a reader */
         return;
     }
     pace = &paces[p->node][p->slot];

@@ -22,7 +22,8 @@
     /* in no group */                                                                                \
     X(WITH_SHORTCUT_FAULTS, 80, 1) X(WITH_PARCEL_FAULTS, 70, 1) X(WITH_INTERRUPTS, 50, 1)            \
     X(WITH_DROPS, 80, 1) X(WITH_ONE_WRITING_NODE, 25, 1) X(WITH_SLOW_STATEMENTS, 50, 1)              \
-    X(WITH_PREEMPTION, 50, 1) X(WITH_UNEVEN_DISKS, 30, 1) X(WITH_LARGE_WRITES, 50, 1)
+    X(WITH_PREEMPTION, 50, 1) X(WITH_UNEVEN_DISKS, 30, 1) X(WITH_LARGE_WRITES, 50, 1)           \
+    X(WITH_READERS, 80, 1) X(WITH_LEASE_FAULTS, 60, 1) X(WITH_DRIFT, 60, 1)
 
 enum trait {
     NO_TRAIT,

@@ -59,6 +59,9 @@ void tokens_ask(sqlite3 *db, struct commit_token t, struct intent *it)
         broken("node %d: flotilla_committed('%s') is %d for a write that was %s", sim.cur->node + 1, t.text,
                (int)answer, it->fate == FATE_OK ? "acknowledged" : "refused");
     }
+    if (fate == FATE_OK) {
+        write_acknowledge(it);
+    }
 }
 
 void tokens_ask_any(sqlite3 *db)

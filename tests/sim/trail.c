@@ -59,6 +59,10 @@ static void sent_to_daemon(struct trail *t, const struct wire_msg *m, bool sent)
     } else if (m->type == MSG_COMMIT && sent) {
         t->commit_sent = true;
         ambush_at(AT_COMMIT);
+    } else if (m->type == MSG_READ_FRESH) {
+        t->asked_fresh = true;
+    } else if (m->type == MSG_SEEN) {
+        count(writer_waited);
     } else if (m->type == MSG_PENDING) {
         t->shared = true;
         t->pending = m->request;
@@ -80,6 +84,8 @@ static void sent_to_leader(struct trail *t, const struct wire_msg *m)
         ambush_at(AT_GUEST_PROPOSE);
     } else if (m->type == MSG_GUEST_READ) {
         t->read = true;
+    } else if (m->type == MSG_SEEN) {
+        count(guest_waited);
     } else if (m->type == MSG_OUTCOME) {
         t->asked_outcome = true;
     } else if (m->type == MSG_RESYNC_BEGIN) {

@@ -99,8 +99,7 @@ static void fire(void *arg, uint64_t number)
         return; /* stopped, started anew or closed since */
     }
     if (t->repeat_ms > 0) {
-        at(proc_of(t->handle->loop), t->repeat_ms * 1000 + rnd_below(200),
-           fire, t, number);
+        at(sim.cur, machine_span_us(sim.cur, t->repeat_ms * 1000) + rnd_below(200), fire, t, number);
     } else {
         t->number = 0;
     }
@@ -115,8 +114,7 @@ int uv_timer_start(uv_timer_t *handle, uv_timer_cb cb, uint64_t ms,
     t->number = ++last_number;
     t->cb = cb;
     t->repeat_ms = repeat_ms;
-    at(proc_of(handle->loop), ms * 1000 + rnd_below(200), fire, t,
-       t->number);
+    at(proc_of(handle->loop), machine_span_us(proc_of(handle->loop), ms * 1000) + rnd_below(200), fire, t, t->number);
     return 0;
 }
 

@@ -229,7 +229,7 @@ static int v_sleep(sqlite3_vfs *v, int us)
 {
     (void)v;
     if (coro_current() != NULL) {
-        coro_sleep((uint64_t)us);
+        coro_sleep(machine_span_us(sim.cur, (uint64_t)us));
     } else {
         sim.now += (uint64_t)us;
     }

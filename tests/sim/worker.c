@@ -78,6 +78,9 @@ static void thread_main(void *arg)
     while (w->todo_head != NULL) {
         struct job *job = pop(&w->todo_head, &w->todo_tail);
         sick_disk_access(ACCESS_READ);
+        if (sim.now < nodes[sim.cur->node].slow_jobs_until) {
+            coro_sleep(rnd_between(30000, 100000));
+        }
         w->n_jobs++;
         job->run(job);
         push(&w->done_head, &w->done_tail, job);

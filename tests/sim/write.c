@@ -87,12 +87,22 @@ static void check_fresh(const struct app *a, const char *what)
     }
 }
 
+void write_acknowledge(const struct intent *it)
+{
+    if (it->is_of_side) {
+        side_acknowledge_write(it->n);
+    } else if (it->n > acknowledged) {
+        acknowledged = it->n;
+    }
+    readers_wake();
+}
+
 static void acknowledge(const struct app *a, const struct intent *it)
 {
     check_acknowledged(it->n);
     doom_acknowledged();
     check_read(a);
-    acknowledged = it->n > acknowledged ? it->n : acknowledged;
+    write_acknowledge(it);
 }
 
 enum fate fate_of(int rc)
@@ -142,7 +152,7 @@ static int finish(struct app *a, unsigned id, int rc)
 {
     const struct intent *it = &intents[id];
     bool unanswered = a->proc->trail.pending != 0;
-    bool waited_in_vain = unanswered && sim.now - a->began >= REPLICA_WAIT_US;
+    bool waited_in_vain = unanswered && sim.now - a->began >= machine_span_us(a->proc, REPLICA_WAIT_US);
 
     note("client %d.%d write %u rc %d n %lld fate %d", a->node + 1, a->k, id, rc,
          (long long)a->read.n + 1, (int)it->fate);
