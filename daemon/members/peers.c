@@ -336,8 +336,8 @@ static void progress(struct peer *peer, const struct wire_msg *m)
     peer->lame_duck = m->progress.lame_duck != 0;
     peer->no_room = m->progress.no_room != 0;
     if (m->progress.echo_us != 0) {
-        uint64_t rtt = uv_hrtime() / 1000 - m->progress.echo_us;
-        peer->latency_ms = (double)rtt / 1000.0;
+        int64_t rtt = (int64_t)(uv_hrtime() / 1000 - m->progress.echo_us); /* below 0 if its clock is faster */
+        peer->latency_ms = rtt > 0 ? (double)rtt / 1000.0 : 0;
         peer->measured_at = peer->reported_at;
         peer->n_far = peer->latency_ms >= PEER_FAR_MS ? peer->n_far + 1 : 0;
         if (peer->n_far <= 2 || peer->latency_ms < peer->least_far_ms) { /* the first may be half near */
