@@ -167,7 +167,7 @@ static int open_boot_id(void)
     if (fd >= 0) {
         int len = snprintf(text, sizeof text, "%08x-%d-%08x\n",
                            (unsigned)sim.seed, sim.cur->node, n->boot);
-        if (pwrite(fd, text, (size_t)len, 0) != len) {
+        if (__real_pwrite(fd, text, (size_t)len, 0) != len) {
             broken("cannot write the boot id");
         }
     }
