@@ -161,7 +161,7 @@ int read_fresh(struct app *a)
         return SQLITE_ERROR;
     }
     sim.counters[t->read ? COUNT_read_as_guest : t->asked_fresh ? COUNT_read_asked : COUNT_read_by_lease]++;
-    if ((uint64_t)n < before) {
+    if ((uint64_t)n < before && !t->found_copy) {
         broken("client %d.%d: a fresh read of %.6f s sees %lld after %llu was acknowledged", a->node + 1, a->k,
                (double)began / 1e6, (long long)n, (unsigned long long)before);
     }

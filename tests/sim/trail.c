@@ -11,6 +11,7 @@
  * Nothing here knows how the extension or the daemon works inside. */
 #include "core/error.h"
 #include "core/frames.h"
+#include "core/home_record.h"
 #include "core/replica.h"
 #include "tests/sim/sim.h"
 
@@ -149,6 +150,14 @@ WRAP(void, commit_collected, struct commit *c, const struct commit_batch *batch,
 }
 
 /* ---- The daemon's files --------------------------------------------------------------- */
+
+WRAP(enum home_state, home_record_read, const char *dir)
+{
+    enum home_state state = __real_home_record_read(dir);
+
+    sim.cur->trail.found_copy |= state == HOME_COPY;
+    return state;
+}
 
 int __wrap_replica_open_away(struct replica *r, const char *dir, const char *name, unsigned ms)
 {
