@@ -128,7 +128,7 @@ static void committed(struct app *a, struct intent *it, int rc)
         count(write_not);
     }
     for (int i = 0; i < 5 && it->fate == FATE_UNKNOWN; i++) {
-        pause_ms(10, 500);
+        pause_ms(10, sim.scripted && i == 0 ? 10 : 500);
         tokens_ask(a->db, tokens_last(a->db), it);
     }
     if (it->fate == FATE_OK) {
