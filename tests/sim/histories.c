@@ -14,6 +14,17 @@
 
 static bool has_found_damage;
 
+/* The node knows already. If no other node can supply those transactions, that stays so. */
+static bool has_gap_note(const struct track *t, uint32_t serial)
+{
+    for (const struct track_file *f = t->files; f < t->files + t->n; f++) {
+        if (f->kind == TRACK_GAP && f->serial == serial) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Returns the txid that it has reached. */
 static uint64_t build_from(const struct track *t, const struct track_file *base, unsigned i, bool *has)
 {
@@ -34,7 +45,8 @@ static uint64_t build_from(const struct track *t, const struct track_file *base,
     }
     note("from its segment %x, a history leads to %llu: %s", base->serial, (unsigned long long)reached,
          rc == FLO_NOTFOUND ? "its end" : rc == FLO_STALE ? "a gap" : why);
-    if (rc == FLO_CORRUPT) { /* a power loss may have torn a parcel, which only a reader finds */
+    /* A power loss may have torn a parcel, which only a reader finds. */
+    if (rc == FLO_CORRUPT && !(reached == 0 && has_gap_note(t, r.file.serial))) {
         history_distrust(nodes[i].node->history, t->db, r.file.serial);
         has_found_damage = true;
     }
