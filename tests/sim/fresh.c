@@ -5,6 +5,7 @@
  * when its node is removed. The linker sends the leases' calls here (--wrap). */
 #include <string.h>
 
+#include "core/clock.h"
 #include "core/this_process.h"
 #include "daemon/leader/leader_impl.h"
 #include "daemon/members/proposal.h"
@@ -280,11 +281,15 @@ static uint64_t delayed_us, delayed_until;
 /* Several writers that wait at the same time count once. */
 WRAP(void, fresh_end_commit, struct replicated *r)
 {
-    uint64_t began = sim.now, own_began = machine_clock_us(sim.cur, CLOCK_MONOTONIC) / 1000;
+    uint64_t began = sim.now;
+    int64_t deadline = uptime_ms() + WIRE_SEEN_MS;
     int leader = leader_now();
 
+    if (script_failure("wait for readers") != 0) {
+        return;
+    }
     __real_fresh_end_commit(r);
-    sim.counters[COUNT_wait_ended_by_time] += machine_clock_us(sim.cur, CLOCK_MONOTONIC) / 1000 - own_began >= WIRE_SEEN_MS;
+    sim.counters[COUNT_wait_ended_by_time] += uptime_ms() >= deadline;
     if (sim.now - began > LONG_WAIT_US && !sick.nodes[sim.cur->node] && leader >= 0 && !sick.nodes[leader]) {
         note("client %d.%d has waited %llu ms for readers", sim.cur->node + 1, sim.cur->slot,
              (unsigned long long)(sim.now - began) / 1000);

@@ -40,6 +40,8 @@ enum { L = CLIENT(1, 0), M = CLIENT(1, 1), A = CLIENT(2, 0), B = CLIENT(2, 1), C
 #define HOLDER(node) {READS, node}, {PASS, 0, 300}
 #define GRANTED(node) UNTIL("node " #node " is granted a read lease")
 #define LOOK {PASS, 0, 50} /* the readers have their turn before all is healed */
+/* Its next COMMIT returns at once, as in the previous release. The wait for readers would hide a stale answer. */
+#define HASTY(who) {FAIL, who, 1, "wait for readers"}
 /* Too short to pass for a stall. */
 #define NAP(node) {SUSPEND, node, 100}, {PASS, 0, 125}
 
@@ -205,12 +207,14 @@ const struct script scripts[] = {
      {OVERLAP, UNTIL("node 1 overlaps"), {CUT, 2, 1}, {CUT, 3, 1}, {EXPECT, L, OUTCOME_UNKNOWN},
       {EXPECT, M, OUTCOME_UNKNOWN}}},
     {"leader-misses-early-commit",
-     {{DISTANCE, 0, 5}, {PASS, 0, 6000}, SHARE(L), BEGIN(A), {DEAFEN, 1, 200}, {DEAFEN, 3, 200}, GO(A, write_commit),
-      UNTIL("entry"), {DELAY, 2, 200}, {EXPECT, A, SQLITE_OK}, DO(L, read_linearizable, SQLITE_OK)}},
+     {{DISTANCE, 0, 5}, {PASS, 0, 6000}, SHARE(L), BEGIN(A), HASTY(A), {DEAFEN, 1, 200}, {DEAFEN, 3, 200},
+      GO(A, write_commit), UNTIL("entry"), {DELAY, 2, 200}, {EXPECT, A, SQLITE_OK},
+      DO(L, read_linearizable, SQLITE_OK)}},
     /* Only node 2 knows of the commit when node 3 reads. */
     {"pair-read-after-early-commit",
-     {{DISTANCE, 0, 5}, {PASS, 0, 6000}, SHARE(C), BEGIN(A), {DEAFEN, 1, 200}, {DEAFEN, 3, 200}, GO(A, write_commit),
-      UNTIL("entry"), {DELAY, 2, 200}, {EXPECT, A, SQLITE_OK}, DO(C, read_linearizable, SQLITE_OK)}},
+     {{DISTANCE, 0, 5}, {PASS, 0, 6000}, SHARE(C), BEGIN(A), HASTY(A), {DEAFEN, 1, 200}, {DEAFEN, 3, 200},
+      GO(A, write_commit), UNTIL("entry"), {DELAY, 2, 200}, {EXPECT, A, SQLITE_OK},
+      DO(C, read_linearizable, SQLITE_OK)}},
     {"drop-loses-its-leader",
      {DO(A, side_write, SQLITE_OK), {PASS, 0, 200}, {CUT, 1}, DO(L, side_drop, SQLITE_ERROR), {MEND},
       DO(L, side_write, SQLITE_OK)}},
@@ -237,7 +241,7 @@ const struct script scripts[] = {
     /* L has A's lock revoked. A commits at the next leader, while the old one still grants. */
     {"revoked-holder-meets-new-leader",
      {BEGIN(A), DO(L, write_nothing, SQLITE_OK), {PASS, 0, 200}, {CUT, 1}, {RESET, 1, 2}, {RESET, 1, 3},
-      COMMIT(A, ANY_RESULT), DO(L, write_nothing, ANY_RESULT)}},
+      HASTY(A), COMMIT(A, ANY_RESULT), DO(L, write_nothing, ANY_RESULT)}},
     {"grant-of-dead-daemon",
      {SHARE(A), DO(A, write_statement, SQLITE_OK), {KILL, 2}, WRITE(C), DO(A, write_nothing, ANY_RESULT)}},
     {"grant-of-paused-daemon",
@@ -261,8 +265,9 @@ const struct script scripts[] = {
     {"leader-wakes",
      {{SUSPEND, 1, 5000}, {CUT, 1}, WRITE(C), DO(L, write_nothing, SQLITE_BUSY)}},
     {"leader-naps",
-     {{PAUSE, 3}, {TRANSFER, 1, 3}, {PASS, 0, 300}, {CUT, 1}, {RESUME, 3}, GO(C, write_statement), NAP(1), NAP(1),
-      NAP(1), NAP(1), NAP(1), DO(L, write_nothing, SQLITE_BUSY)}},
+     {SQL(L, "PRAGMA flotilla_read=local", SQLITE_OK), {PAUSE, 3}, {TRANSFER, 1, 3}, {PASS, 0, 300}, {CUT, 1},
+      {RESUME, 3}, HASTY(C), GO(C, write_statement), NAP(1), NAP(1), NAP(1), NAP(1), NAP(1),
+      DO(L, write_nothing, SQLITE_BUSY)}},
     {"client-wakes-before-daemon",
      {SHARE(A), DO(A, write_statement, SQLITE_OK), {SUSPEND, 2, 5000}, {PAUSE, 2}, WRITE(C),
       DO(A, write_nothing, SQLITE_BUSY)}},
@@ -276,7 +281,8 @@ const struct script scripts[] = {
     /* ---- Read leases: the readers judge what they see ---- */
     {"holder-misses-leaders-write", {SETTLED, HOLDER(3), {CUT, 3}, WRITE(L), LOOK}},
     {"holder-misses-followers-write", {SETTLED, HOLDER(3), {CUT, 3}, WRITE(A), LOOK}},
-    {"holder-misses-guests-write", {SETTLED, HOLDER(3), {KILL, 2}, BEGIN(A), {SLOW_JOBS, 3, 999}, COMMIT(A, SQLITE_OK), LOOK}},
+    {"holder-misses-guests-write",
+     {SETTLED, HOLDER(3), {KILL, 2}, BEGIN(A), {SLOW_JOBS, 3, 999}, COMMIT(A, SQLITE_OK), LOOK}},
     {"holder-misses-joint-commit", {HOLDER(3), BEGIN_JOINT_A, {PASS, 0, 200}, {CUT, 3}, COMMIT(A, SQLITE_OK), LOOK}},
     {"holder-misses-token",
      {SETTLED, HOLDER(3), BEGIN(A), {CUT, 3}, ANSWERED_A, {FAIL, A, SQLITE_IOERR_WRITE, "xWrite"},

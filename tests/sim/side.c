@@ -143,7 +143,8 @@ int side_look(struct app *a)
     if (rc == SQLITE_OK) {
         sim.counters[COUNT_side_read_without_daemon] += a->proc->trail.read;
         sim.counters[COUNT_side_read_fresh] += is_fresh;
-        check_fresh(id, is_fresh && a->proc->trail.found_copy ? 0 : before, is_fresh ? "a fresh read" : "a linearizable read");
+        before = is_fresh && a->proc->trail.found_copy ? 0 : before;
+        check_fresh(id, before, is_fresh ? "a fresh read" : "a linearizable read");
     }
     return rc;
 }
