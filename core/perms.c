@@ -56,7 +56,7 @@ bool perms_write(const char *path, struct perms *p)
     struct stat st;
     bool has_group;
 
-    if (lstat(path, &st) != 0 || !S_ISREG(st.st_mode) || !perms_read(path, &old, &st)) {
+    if (lstat(path, &st) != 0 || !(S_ISREG(st.st_mode) || S_ISSOCK(st.st_mode)) || !perms_read(path, &old, &st)) {
         return true;
     }
     if (old.group != p->group || (st.st_mode & S_ISVTX) != 0) {

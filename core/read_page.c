@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stddef.h>
 #include <string.h>
 #include <strings.h>
 #include <sys/mman.h>
@@ -82,19 +83,37 @@ static struct read_page *map(int fd, int protection)
 
 /* ---- The daemon -------------------------------------------------------------------------- */
 
+static uint64_t inode_of(const char *dir)
+{
+    struct stat st;
+
+    return stat(dir, &st) == 0 ? st.st_ino : 0;
+}
+
+bool read_page_was_taken(const char *dir)
+{
+    char path[DIRFILE_PATH_BYTES];
+    uint64_t head[offsetof(struct read_page, unused) / sizeof(uint64_t)];
+
+    dirfile_path(dir, READ_PAGE_FILE, path);
+    return read_start(path, 0, head, sizeof head) == sizeof head &&
+           head[offsetof(struct read_page, directory) / sizeof *head] == inode_of(dir);
+}
+
 struct read_page *read_page_take(const char *dir, int *fd)
 {
     char path[DIRFILE_PATH_BYTES];
     struct read_page *p;
 
     dirfile_path(dir, READ_PAGE_FILE, path);
-    *fd = open(path, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0644);
+    *fd = open(path, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0640);
     if (*fd < 0 || (errno = posix_fallocate(*fd, 0, sizeof *p)) != 0 || (p = map(*fd, PROT_READ | PROT_WRITE)) == NULL) {
         return NULL;
     }
-    (void)fchmod(*fd, 0644); /* a reader that cannot open it asks the daemon each time */
+    (void)fchmod(*fd, 0640); /* a reader that cannot open it asks the daemon each time */
     p->until = 0;
     p->clock = own_clock();
+    p->directory = inode_of(dir);
     return p;
 }
 

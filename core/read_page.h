@@ -31,7 +31,8 @@ struct read_page
     _Atomic uint64_t clock;    /* which one `until` is on: a boot and a time namespace have their own */
     _Atomic int64_t until;     /* boot_ms() */
     _Atomic uint64_t is_local; /* the node's setting `read` */
-    uint64_t unused[5];
+    uint64_t directory;        /* its inode, when a daemon last started */
+    uint64_t unused[4];
     _Atomic uint64_t slots[READ_PAGE_ROWS][READ_PAGE_ROW];
 };
 
@@ -47,6 +48,9 @@ _Atomic uint64_t *read_page_find(struct read_page *p, uint64_t key);
 
 /* For the daemon: map it, and end the lease of the process before. The caller owns *fd too. NULL, with errno. */
 struct read_page *read_page_take(const char *dir, int *fd);
+
+/* Has a daemon run in this very directory, and not only in the one that it was copied from? */
+bool read_page_was_taken(const char *dir);
 
 /* Has anybody read within READ_LINGER_MS? */
 bool read_page_is_wanted(int fd);

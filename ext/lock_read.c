@@ -23,6 +23,7 @@
  * SQLITE_LOCKED, and nothing is read. The files were replaced: SQLITE_CANTOPEN. */
 #include "ext/lock_impl.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -96,8 +97,15 @@ static int ask_daemon(struct replicated *r, bool by_lease, int64_t deadline, wir
     return (int)answer.result.code;
 }
 
-/* By the daemon, or in its place; by whichever there is in the end. A copy of a node's directory has no cluster
- * that it could be behind. */
+/* Such a directory has no cluster that it could be behind. But a copy whose daemon has started is meant to be the node. */
+static bool is_mere_copy(const char *dir)
+{
+    enum home_state state = home_record_read(dir);
+
+    return state > HOME_COPY || (state == HOME_COPY && !read_page_was_taken(dir));
+}
+
+/* By the daemon, or in its place; by whichever there is in the end. */
 static int confirm(struct replicated *r, bool by_lease, int64_t deadline, wire_str why)
 {
     for (;;) {
@@ -106,11 +114,11 @@ static int confirm(struct replicated *r, bool by_lease, int64_t deadline, wire_s
         if (rc != FLO_IO && rc != FLO_SHUTDOWN) {
             return rc;
         }
-        if (by_lease && rc == FLO_IO && home_is_copy(r->dir)) {
+        if (by_lease && rc == FLO_IO && is_mere_copy(r->dir)) {
             return FLO_OK;
         }
         if (failover_has_members(r)) { /* with the write lock, the replica cannot move: see lock_sees_all */
-            if (rc == FLO_IO) {
+            if (rc == FLO_IO && r->client.err != EACCES) {
                 snprintf(why, sizeof(wire_str), "flotillad does not answer, and the other nodes have not confirmed it instead");
             }
             rc = r->write >= WRITE_CLUSTER ? FLO_OK : failover_read(r, 0, deadline);

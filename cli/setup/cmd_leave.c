@@ -23,6 +23,7 @@
 #include "core/home_record.h"
 #include "core/moment.h"
 #include "core/parcel.h"
+#include "core/read_page.h"
 #include "core/setting_lines.h"
 #include "trust/bundle.h"
 #include "trust/issue.h"
@@ -193,7 +194,8 @@ static int dismantle(const struct setup *s)
                                            {SETTINGS_FILE, KEPT_FOLDER "/" SETTINGS_FILE}};
     static const char *const files[] = {BUNDLE_FILE "*", AUTHORITY_FILE "*", GUEST_KEY_FILE "*",       PEERS_FILE "*",
                                         TLS_ONLY_FILE,   NO_STRANGERS_FILE,  IDENTITY_FILE ".reserve", IDENTITY_FILE,
-                                        "flotilla.sock", "flotilla.lock",    HTTP_SOCKET_FILE "*",     NULL};
+                                        "flotilla.sock", "flotilla.lock",    HTTP_SOCKET_FILE "*",     READ_PAGE_FILE,
+                                        NULL};
     int rc = s->is_service ? move(s, SETTINGS_DIR "/" SETTINGS_FILE, SETTINGS_DIR "/" SETTINGS_FILE ".left") : CLI_OK;
 
     for (size_t i = 0; i < sizeof moves / sizeof *moves && rc == CLI_OK; i++) {

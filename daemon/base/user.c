@@ -17,6 +17,7 @@
 #include "core/dirfile.h"
 #include "core/nodefile.h"
 #include "core/perms.h"
+#include "core/read_page.h"
 #include "daemon/base/owner.h"
 
 /* ---- Who it is ------------------------------------------------------------------------------- */
@@ -163,17 +164,20 @@ static bool is_of_group(const struct user *u, const char *dir, struct stat st)
 
 void user_show_node(const char *dir)
 {
-    static const char *const files[] = {IDENTITY_FILE, PEERS_FILE};
+    static const char *const files[] = {IDENTITY_FILE, PEERS_FILE, READ_PAGE_FILE, "flotilla.sock"};
     char path[DIRFILE_PATH_BYTES];
     struct perms p;
     struct stat st;
 
-    for (size_t i = 0; i < 2 && perms_read(dir, &p, &st) && p.n > PERMS_PLAIN; i++) {
+    for (size_t i = 0; i < sizeof files / sizeof *files && perms_read(dir, &p, &st) && p.n > PERMS_PLAIN; i++) {
         perms_to_readers(&p, MAY_ENTER);
         p.of[0].bits = MAY_USE;
         p.of[p.n - 1].bits = 0;
         dirfile_path(dir, files[i], path);
         if (stat(path, &st) == 0) {
+            for (struct perm *e = p.of; e < p.of + p.n && S_ISSOCK(st.st_mode); e++) {
+                e->bits = e->bits != 0 ? MAY_USE : 0;
+            }
             p.group = st.st_gid;
             (void)perms_write(path, &p); /* else their commands do not find the node */
         }

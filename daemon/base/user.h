@@ -33,8 +33,8 @@ void user_find_groups(struct user *u);
  * say. */
 bool user_of_socket(struct user *u, int fd, const char *dir);
 
-/* Commands find a node by two of its files. Lets those read them whom the directory's access control list lets in.
- * Not on the loop. */
+/* Commands find a node by two of its files, and fresh reads need its lease and its socket. Opens these to the users
+ * whom the directory's access control list lets in. Not on the loop. */
 void user_show_node(const char *dir);
 
 /* database: a valid name, or "" for the node as a whole. */

@@ -62,7 +62,7 @@ class TestSql(harness.ClusterTest):
             for sql in ("BEGIN", "CREATE TABLE a.t(x)", "CREATE TABLE b.t(x)", "COMMIT"):
                 c.sql(sql)
             for name, expected in (("a", ("linearizable", "15000", 8192)),
-                                   ("b", ("local", "3600000", 4096))):
+                                   ("b", ("fresh", "3600000", 4096))):
                 self.cluster.wait_converged(name)
                 self.assertEqual((c.one(f"PRAGMA {name}.flotilla_read"),
                                   c.one(f"PRAGMA {name}.flotilla_commit_timeout"),

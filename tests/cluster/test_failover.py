@@ -271,7 +271,7 @@ class TestNoMajority(harness.ClusterTest):
 
     def test_a_stopped_majority_is_the_same_and_service_returns(self):
         others = [self.cluster[2], self.cluster[3]]
-        c = self.client(1, timeout=1.0)
+        c = self.client(1, timeout=1.0, read="local")
         c.sql("CREATE TABLE t(x)")
         for node in others:
             node.kill(signal.SIGSTOP)

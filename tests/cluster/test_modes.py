@@ -208,7 +208,6 @@ class TestModes(harness.ClusterTest):
         self.assertNotEqual(self.as_user(MEMBER, [GROUP], "cat", f"{path}-wal").returncode, 0)
         made = self.as_user(READER, [], "sqlite3", ":memory:", f".load {extension}", f".open {node.db('mine')}", "CREATE TABLE t(x)")
         self.assertIn("unable to open", made.stderr)
-        subprocess.run(["setfacl", "-m", f"u:{READER}:rw", node.dir / "flotilla.sock"], check=True)
         self.assertNotEqual(self.as_user(READER, [], flotilla, "create", "mine", "--dir", node.dir).returncode, 0)
         self.as_user(READER, [], harness.PYTHON, "-c", PYTHON_READS, node.db("mine"), extension)
         self.assertFalse(node.db("mine").exists())

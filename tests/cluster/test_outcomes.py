@@ -119,6 +119,7 @@ class TestSkippedDdl(OutcomeTest):
         self.wait_rows(1, 0)
 
     def test_without_a_majority_only_a_drop_fails(self):
+        self.guest.sql("PRAGMA flotilla_read=local")
         self.proxy.cut([2], [1, 3])
         self.guest.sql("PRAGMA busy_timeout=300")
         self.guest.sql("CREATE TABLE IF NOT EXISTS t(n)")

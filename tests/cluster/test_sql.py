@@ -302,7 +302,7 @@ class TestOutcomes(SqlTest):
         self.make()
         for n in (2, 3):
             self.cluster[n].kill()
-        self.assertEqual(self.run_sql("SELECT count(*) AS n FROM t"), "n\n0\n")
+        self.assertEqual(self.run_sql("--local", "SELECT count(*) AS n FROM t"), "n\n0\n")
         self.assertIn("nothing was written",
                       self.run_sql("--timeout", "1", "INSERT INTO t VALUES (1, 1)", code=REFUSED))
         status, answer = self.ask(1, {"sql": "INSERT INTO t VALUES (1, 1)"}, "?timeout=1")

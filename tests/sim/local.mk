@@ -29,7 +29,7 @@ SIM_WRAP = open close socket connect send recv poll nanosleep usleep \
     raft_guard_apply replica_collect_pending replica_forget_pending replica_settle lease_parcel_offer guest_check_begin \
     drop_begin peers_ask_leader leader_take_offer \
     this_process read_page_take read_view_update read_lease_applies read_lease_step readers_handle \
-    proposals_hear_unread fresh_end_commit home_record_read \
+    proposals_hear_unread fresh_end_commit read_page_was_taken \
     lstat db_stat openat pwrite journal_begin store_append store_put_snapshot store_truncate
 tests_sim_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_WRAP:%=-Wl,--wrap=%)
 tests_sim_sim_LDADD = $(DAEMON_LIBS)

@@ -138,7 +138,7 @@ struct trail
     uint64_t pending; /* the request of that PENDING; 0: answered, or none */
     bool commit_sent;
     bool asked_fresh;
-    bool found_copy; /* its daemon is away, and the directory is a copy: then a default read may be old */
+    bool found_copy; /* the directory is a copy in which no daemon has started: then a default read may be old */
     /* with the daemon's files */
     bool took_over, beside;
     bool finisher_killed; /* another one had taken over the shared commit, and died */

@@ -11,7 +11,7 @@
  * Nothing here knows how the extension or the daemon works inside. */
 #include "core/error.h"
 #include "core/frames.h"
-#include "core/home_record.h"
+#include "core/read_page.h"
 #include "core/replica.h"
 #include "tests/sim/sim.h"
 
@@ -151,12 +151,12 @@ WRAP(void, commit_collected, struct commit *c, const struct commit_batch *batch,
 
 /* ---- The daemon's files --------------------------------------------------------------- */
 
-WRAP(enum home_state, home_record_read, const char *dir)
+WRAP(bool, read_page_was_taken, const char *dir)
 {
-    enum home_state state = __real_home_record_read(dir);
+    bool was_taken = __real_read_page_was_taken(dir);
 
-    sim.cur->trail.found_copy |= state == HOME_COPY;
-    return state;
+    sim.cur->trail.found_copy |= !was_taken;
+    return was_taken;
 }
 
 int __wrap_replica_open_away(struct replica *r, const char *dir, const char *name, unsigned ms)
