@@ -284,6 +284,19 @@ static int open_owner(struct replica *r, unsigned busy_ms)
     return rc == FLO_OK ? connection_files(im->db, &im->dbf, &im->walf) : rc;
 }
 
+/* The recovery of an empty WAL sets no read mark. A user who may only read cannot set one, and needs one as soon as
+ * there are frames. */
+static void leave_read_mark(struct replica_impl *im)
+{
+    wal_region *index;
+
+    if (shm_region(im->dbf, 0, false, &index) == FLO_OK && wal_index_mark(index, 1) == WAL_MARK_UNUSED &&
+        shm_lock(im->dbf, WAL_LOCK_READ + 1, 1, true) == FLO_OK) {
+        wal_index_set_mark(index, 1, 0);
+        shm_unlock(im->dbf, WAL_LOCK_READ + 1, 1, true);
+    }
+}
+
 int replica_attach(struct replica *r, uint64_t deadline_ms)
 {
     struct replica_impl *im = r->impl;
@@ -309,6 +322,7 @@ int replica_attach(struct replica *r, uint64_t deadline_ms)
         return rc;
     }
     read_wal_sequence(im);
+    leave_read_mark(im);
     return FLO_OK;
 }
 

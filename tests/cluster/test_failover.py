@@ -258,6 +258,7 @@ class TestNoMajority(harness.ClusterTest):
             if e.code == BUSY and len(codes) > 1:  # the first may have been given the lock
                 self.assertGreater(t.seconds, 0.5)
                 suite.assert_deadline(t.seconds, 2.5 * harness.SLOWNESS)
+            c.sql("PRAGMA flotilla_read=local")
             self.assertEqual(c.one("SELECT count(*) FROM t"), 2)
         # Only a proposal that was already under way may be unknown.
         self.assertEqual(codes[1:], [BUSY, BUSY])

@@ -780,7 +780,6 @@ class TestUsers(SecureTest):
 
     def test_a_user_who_may_only_read_gets_fresh_reads_through_a_drain_and_a_restart(self):
         reader, writer = self.application("shown", 3), self.client(1, "shown")
-        self.addCleanup(self.cluster[3].wait_ready)
 
         def change(version):
             writer.sql(f"PRAGMA user_version = {version}")
