@@ -11,7 +11,7 @@
 
 #include <stdint.h>
 
-#define HARNESS_PROCS_MAX 64
+#define HARNESS_PROCS_MAX 256
 #define HARNESS_SAMPLES_MAX (1u << 20) /* latencies that one process may keep */
 
 /* What one process tells, in memory shared with the parent. */
