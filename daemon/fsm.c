@@ -574,6 +574,7 @@ static int restore(struct raft_fsm *fsm, struct raft_buffer *buf)
         die("manifest", FLO_CORRUPT);
     }
     drop_others(n);
+    read_lease_shut(n->read_lease, NULL); /* a reader that was answered meanwhile has opened its slot */
     history_roll_call(n->history);
     log_info("manifest_restored", "index=%llu databases=%u",
              (unsigned long long)index, count);

@@ -186,8 +186,8 @@ struct replicated
     uint8_t read_index[INDEX_HEADER]; /* header when the read lock was taken */
     bool snapshot_is_lost;   /* it has pending transactions that were not committed */
     struct read_view reads;
-    uint64_t read_slot;      /* as the last read found it */
-    bool has_begun_read;     /* ever */
+    uint64_t read_slot;      /* the value that the last read found in the slot */
+    bool has_begun_read;     /* the connection's first read is over */
     enum { CONFIRMED, ONLY_FOR_OUR_TABLES, ONLY_FOR_SCHEMA } snapshot; /* see lock_read.c */
     bool skip_confirm;       /* SQLite is retrying: see lock_read.c */
     int64_t skip_until; /* boot_ms() */

@@ -134,6 +134,8 @@ int lock_confirm_read(struct replicated *r);
 
 /* Wait until all that is committed anywhere is applied here. ms 0: for the default time. FLO_* */
 int lock_sync(struct replicated *r, int ms);
+
+/* The same. by_lease: the node's read lease will do. why gets the cause of a failure, if one is known. */
 int lock_confirm_within(struct replicated *r, bool by_lease, int ms, wire_str why);
 
 /* After lock_sync: is the connection's next read certain to see all that? */

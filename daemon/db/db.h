@@ -133,7 +133,7 @@ struct db
     uint64_t n_applies;    /* jobs that have applied their records */
     bool applied_open; /* the last record applied was not its transaction's */
     bool resting;      /* to be CLOSED: nothing more is begun */
-    uint64_t wanted_txid; /* by a reader, for which it is opened meanwhile */
+    uint64_t wanted_txid; /* a reader waits for it, so a drained node opens the replica */
     uint64_t rest_at;  /* uv_now() since when */
     struct lease *lease; /* daemon/writers/; NULL: no client has written yet */
     struct resync *resync; /* target side, while RESYNCING */

@@ -40,8 +40,8 @@ struct read_lease
     uint64_t read_at, asked_at, until; /* node_clock() */
     uint64_t term;
     struct peer_request ask;
-    uint64_t granted_index, granted_until; /* of a grant that does not count yet; or 0 */
-    uint64_t told;                         /* to the leader, as reached */
+    uint64_t granted_index, granted_until; /* a grant whose index is not reached yet; or 0 */
+    uint64_t told;                         /* the index that the leader has heard to be reached */
     uint16_t serial;
     struct awaited_txn awaited[READ_LEASE_AWAITED]; /* a ring, in the log's order */
     unsigned first, n_awaited;
