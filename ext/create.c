@@ -143,6 +143,15 @@ bool create_was_known(const struct replicated *r)
     return was_known;
 }
 
+/* After a power loss a new replica may have no position, but it has synced which CREATE it is from. */
+bool create_is_replica(const struct replicated *r)
+{
+    char pos[DB_PATH_BYTES];
+
+    db_path(pos, r->dir, r->db, "-pos");
+    return create_was_known(r) || posfile_origin_of(pos).created != 0;
+}
+
 bool create_owns_directory(const struct replicated *r)
 {
     struct stat dir;
@@ -212,14 +221,26 @@ int create_find_file(struct replicated *r)
 
 int create_look(struct replicated *r)
 {
-    bool had_begun = r->has_begun_read;
     int rc = lock_confirm_read(r);
 
     if (rc == SQLITE_OK && r->absent) {
         rc = create_find_file(r);
     }
-    r->has_begun_read = had_begun || create_is_empty(r); /* else this read goes on to the WAL's lock */
+    r->has_read_page = r->has_read_page || create_is_empty(r);
     return rc == SQLITE_OK ? lock_check_files(r) : rc;
+}
+
+/* No read lock may follow: not after a drop, nor in a file with a rollback journal that somebody has put here. The
+ * cluster may have another database of that name. */
+int create_look_without_wal(struct replicated *r)
+{
+    int rc = lock_check_files(r);
+
+    if (rc == SQLITE_OK && !create_is_replica(r)) {
+        rc = lock_confirm_read(r);
+        rc = rc == SQLITE_OK ? lock_check_files(r) : rc;
+    }
+    return rc;
 }
 
 /* ---- SQLite's locks ------------------------------------------------------------------------- */

@@ -34,7 +34,7 @@ int create_await_file(struct replicated *r)
     snprintf(m.open.db, sizeof m.open.db, "%s", r->db);
     m.open.timeout_ms = deadline > uptime_ms() ? (uint32_t)(deadline - uptime_ms()) : 0;
     sqlite3_mutex_enter(r->mutex);
-    r->client.once = true; /* reads work without a daemon */
+    r->client.once = true; /* a read does without the adoption */
     rc = client_call(&r->client, &m, &answer, deadline + ANSWER_SLACK_MS);
     sqlite3_mutex_leave(r->mutex);
 

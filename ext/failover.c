@@ -712,7 +712,7 @@ int failover_read(struct replicated *r, uint64_t txid, int64_t deadline)
         return FLO_NOMEM;
     }
     for (;;) {
-        bool is_empty = create_is_empty(r) && !create_has_content(r->path);
+        bool is_empty = (create_is_empty(r) && !create_has_content(r->path)) || !create_is_replica(r);
 
         if (txid == 0 && has_all_commits(r, s, &needed, deadline)) {
             return FLO_OK;

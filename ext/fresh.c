@@ -105,14 +105,15 @@ static struct replicated *other_unseen(const struct replicated *r, bool *has_loc
     for (struct replicated *o = registry_first(); o != NULL; o = o->next) {
         if (o != r && o->writer == r->writer && o->pdb != NULL && *o->pdb == r->writer) {
             *has_lock = *has_lock || o->write == WRITE_CLUSTER;
-            found = o->unseen != SEEN ? o : found;
+            found = !o->shared && o->unseen != SEEN ? o : found;
         }
     }
     registry_leave();
     return *has_lock ? NULL : found;
 }
 
-/* Inside a transaction, the commit is that of a backup into this one database. */
+/* Inside a transaction, the commit is that of a backup into this one database. A shared cache cannot wait for the
+ * others: another thread may use it meanwhile. */
 void fresh_end_commit(struct replicated *r)
 {
     bool has_lock = false;
@@ -122,7 +123,7 @@ void fresh_end_commit(struct replicated *r)
             fresh_await_own(o);
         }
     }
-    if (!has_lock) {
+    if (!has_lock || r->shared) {
         fresh_await_own(r);
     }
 }

@@ -187,7 +187,7 @@ struct replicated
     bool snapshot_is_lost;   /* it has pending transactions that were not committed */
     struct read_view reads;
     uint64_t read_slot;      /* the value that the last read found in the slot */
-    bool has_begun_read;     /* the connection's first read is over */
+    bool has_read_page;      /* under a read lock; or has found that there is none */
     enum { CONFIRMED, ONLY_FOR_OUR_TABLES, ONLY_FOR_SCHEMA } snapshot; /* see lock_read.c */
     bool skip_confirm;       /* SQLite is retrying: see lock_read.c */
     int64_t skip_until; /* boot_ms() */
@@ -372,6 +372,9 @@ bool create_owns_directory(const struct replicated *r);
 /* Is there the position file of a replica? Where that is deleted it goes last. */
 bool create_was_known(const struct replicated *r);
 
+/* Is the file a replica, and not one that has yet to be adopted? */
+bool create_is_replica(const struct replicated *r);
+
 /* Is there a file, and not an empty one? */
 bool create_has_content(const char *path);
 
@@ -380,6 +383,9 @@ bool create_is_empty(struct replicated *r);
 
 /* xLock SHARED on an empty database: its file may have come meanwhile. */
 int create_look(struct replicated *r);
+
+/* The same on one with content, whose WAL is not open. */
+int create_look_without_wal(struct replicated *r);
 
 /* xLock RESERVED outside of a WAL. On an empty file: SQLite's first transaction begins
  * here. */

@@ -105,7 +105,7 @@ struct joining
 static int take(sqlite3_file *f, void *data)
 {
     struct joining *j = data;
-    int flags = SQLITE_OPEN_MAIN_DB |
+    int flags = SQLITE_OPEN_MAIN_DB | SQLITE_OPEN_URI |
                 (sqlite3_db_readonly(j->db, j->schema) == 1 ? SQLITE_OPEN_READONLY
                                                             : SQLITE_OPEN_READWRITE);
     struct replicated *r;
@@ -117,7 +117,11 @@ static int take(sqlite3_file *f, void *data)
         return rc;
     }
     r->busy = connection_busy_handler(j->db, r->joined_busy) ? r->joined_busy : NULL;
-    return take_wal(j->db, j->schema, r);
+    rc = take_wal(j->db, j->schema, r);
+    if (rc == SQLITE_OK && (rc = options_of_uri(r, j->path)) == SQLITE_CANTOPEN) {
+        j->why = "its URI has a flotilla_ option that is unknown, or has a wrong value";
+    }
+    return rc;
 }
 
 /* A file that is replicated, and is not ours yet? */

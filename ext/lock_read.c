@@ -11,8 +11,8 @@
  * OUR OWN TABLES. SQLite takes a snapshot even for flotilla_status, which must answer when nothing can be
  * confirmed. Outside a transaction such a statement goes on without, but any other that begins before
  * it ends would share its snapshot. So the page cache is emptied, and no page is read meanwhile.
- * Such a statement needs the schema, so a connection's first read may go on unconfirmed for that alone. SQLite
- * checks the schema in every statement's own snapshot, and before it says "no such table".
+ * Such a statement needs the schema, so a connection's first read may go on unconfirmed for that alone, as may that of
+ * an ATTACH. SQLite checks the schema in every statement's own snapshot, and before it says "no such table".
  *
  * REPLACED FILES. When a replica is made anew while connections have it open, they
  * keep the old files (core/replica_make.c), in which nothing ever happens again. They
@@ -24,12 +24,14 @@
 #include "ext/lock_impl.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "core/error.h"
 #include "core/home_record.h"
-#include "core/posfile.h"
+#include "core/sql_token.h"
 #include "core/wal.h"
 #include "ext/vdbe.h"
 
@@ -97,7 +99,7 @@ static int ask_daemon(struct replicated *r, bool by_lease, int64_t deadline, wir
     return (int)answer.result.code;
 }
 
-/* Such a directory has no cluster that it could be behind. But a copy whose daemon has started is meant to be the node. */
+/* Such a directory has no cluster that it could be behind. But a copy whose daemon has started is meant as the node. */
 static bool is_mere_copy(const char *dir)
 {
     enum home_state state = home_record_read(dir);
@@ -119,7 +121,10 @@ static int confirm(struct replicated *r, bool by_lease, int64_t deadline, wire_s
         }
         if (failover_has_members(r)) { /* with the write lock, the replica cannot move: see lock_sees_all */
             if (rc == FLO_IO && r->client.err != EACCES) {
-                snprintf(why, sizeof(wire_str), "flotillad does not answer, and the other nodes have not confirmed it instead");
+                snprintf(why, sizeof(wire_str), "flotillad does not answer, and %s",
+                         faccessat(AT_FDCWD, r->path, W_OK, AT_EACCESS) != 0 && errno == EACCES
+                             ? "a user who may only read needs it"
+                             : "the other nodes have not confirmed it instead");
             }
             rc = r->write >= WRITE_CLUSTER ? FLO_OK : failover_read(r, 0, deadline);
         }
@@ -128,15 +133,6 @@ static int confirm(struct replicated *r, bool by_lease, int64_t deadline, wire_s
         }
         sleep_ms(AGAIN_MS);
     }
-}
-
-/* After a power loss a new replica may have no position, but it has synced which CREATE it is from. */
-static bool is_replica(const struct replicated *r)
-{
-    char pos[DB_PATH_BYTES];
-
-    db_path(pos, r->dir, r->db, "-pos");
-    return create_was_known(r) || posfile_origin_of(pos).created != 0;
 }
 
 /* The cluster need not know a database that nobody has written to, or that is not adopted yet. */
@@ -150,7 +146,7 @@ int lock_confirm_within(struct replicated *r, bool by_lease, int ms, wire_str wh
     sqlite3_mutex_enter(r->mutex);
     rc = confirm(r, by_lease, uptime_ms() + (ms > 0 ? ms : READ_TIMEOUT_MS), why);
     sqlite3_mutex_leave(r->mutex);
-    return rc == FLO_NOTFOUND && (create_is_empty(r) || !is_replica(r)) ? FLO_OK : rc;
+    return rc == FLO_NOTFOUND && (create_is_empty(r) || !create_is_replica(r)) ? FLO_OK : rc;
 }
 
 int lock_sync(struct replicated *r, int ms)
@@ -193,9 +189,13 @@ static int confirm_in_time(struct replicated *r)
     } else if (level == READ_LOCAL) {
         replicated_error(r, SQLITE_BUSY, "that there is nothing to drop could not be confirmed: %.150s", why);
     } else {
+        const char *schema = lock_schema_of(r);
+        bool is_attached = schema != NULL && strcmp(schema, "main") != 0;
+
         replicated_error(r, SQLITE_BUSY, "a %s read could not be confirmed: %.110s. See 'flotilla status'. "
-                         "PRAGMA flotilla_read=local reads what this node has, which may be old", read_level_name(level),
-                         why[0] != '\0' ? why : flo_strerror(rc));
+                         "PRAGMA %.30s%sflotilla_read=local reads what this node has, which may be old",
+                         read_level_name(level), why[0] != '\0' ? why : flo_strerror(rc), is_attached ? schema : "",
+                         is_attached ? "." : "");
     }
     rc = lock_sqlite_code(rc);
     rc = (rc & 0xff) == SQLITE_BUSY ? SQLITE_LOCKED : rc;
@@ -247,12 +247,28 @@ static bool must_confirm(struct replicated *r)
     return fresh_level(r) != READ_LOCAL || skipped_ddl(r) != SKIPS_NOTHING;
 }
 
+/* A backup runs no statement, either. But SQLite has entered sqlite_schema into the schema before it reads the rest. */
+static bool loads_first_schema(const struct replicated *r)
+{
+    int bytes = 0, highest;
+
+    if (r->has_read_page || r->pdb == NULL || *r->pdb == NULL) {
+        return false;
+    }
+    if (running(r) != NULL) {
+        const char *sql = sqlite3_sql(group_running(*r->pdb));
+
+        return sql != NULL && sql_is(sql_first_word(sql), "ATTACH");
+    }
+    return (!r->shared || group_has_one_database(*r->pdb)) &&
+           sqlite3_db_status(*r->pdb, SQLITE_DBSTATUS_SCHEMA_USED, &bytes, &highest, 0) == SQLITE_OK && bytes > 0;
+}
+
 static int confirm_read(struct replicated *r)
 {
-    bool may_load_schema = !r->has_begun_read && r->pdb != NULL && *r->pdb != NULL && running(r) == NULL;
+    bool may_load_schema = loads_first_schema(r);
 
     r->snapshot = CONFIRMED;
-    r->has_begun_read = r->pdb != NULL;
     if (fresh_level(r) == READ_LOCAL) {
         return confirm_schema(r);
     }
@@ -272,26 +288,15 @@ int lock_confirm_read(struct replicated *r)
     return must_confirm(r) ? confirm_read(r) : SQLITE_OK;
 }
 
-/* The first read was a backup's, which runs no statement. It may try again after SQLITE_BUSY. */
-static int confirm_late(struct replicated *r)
-{
-    int rc = confirm_in_time(r);
-
-    if (rc == SQLITE_OK && (r->wal == NULL || !index_is_published(&r->index, r->read_index))) {
-        return SQLITE_BUSY;
-    }
-    r->snapshot = rc == SQLITE_OK ? CONFIRMED : r->snapshot;
-    return rc;
-}
-
 /* SQLite reads page 1 before it counts the transaction as open. */
 int lock_check_snapshot(struct replicated *r)
 {
+    r->has_read_page = r->has_read_page || r->read_locks != 0;
     if (r->snapshot == CONFIRMED || r->write != WRITE_NONE || lock_retried_by_sqlite(r)) {
         return lock_ahead_read(r);
     }
-    if (r->snapshot == ONLY_FOR_SCHEMA) {
-        return running(r) != NULL ? SQLITE_OK : confirm_late(r);
+    if (r->snapshot == ONLY_FOR_SCHEMA && running(r) != NULL) {
+        return SQLITE_OK;
     }
     replicated_error(r, SQLITE_LOCKED, "a %s read could not be confirmed: finish the open "
                      "statement on Flotilla's table, and try again", read_level_name(fresh_level(r)));
@@ -400,7 +405,6 @@ int lock_read(struct replicated *r, int offset, int flags)
     } else if (r->read_locks == 0) {
         r->skip_confirm = false;
         r->snapshot = CONFIRMED;
-        r->has_begun_read = true;
         rc = begins ? check_files_at_times(r) : SQLITE_OK;
     }
     if (rc == SQLITE_OK) {

@@ -195,7 +195,7 @@ static int file_lock(sqlite3_file *f, int level)
     if (rc == SQLITE_OK && create_is_empty(r)) {
         rc = create_look(r);
     } else if (rc == SQLITE_OK && r->wal == NULL) {
-        rc = lock_check_files(r); /* after a drop there is no WAL, and so no read lock that would notice */
+        rc = create_look_without_wal(r);
     }
     if (rc == SQLITE_OK) {
         create_adopt_to_read(r);

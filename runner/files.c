@@ -99,6 +99,7 @@ static int lock_wal(struct session *s, struct call *c, int fd)
         return rc;
     }
     s->lock_at = fd;
+    s->locker = c->n.pid;
     s->commit_is_next = false;
     s->last_write_at = 0;
     s->write_error = 0;
@@ -197,9 +198,11 @@ static int64_t lock_db_to_read(struct session *s, struct call *c, const struct r
 {
     bool was_empty = s->was_empty;
 
-    if (q->lock.l_start == DB_SHARED && !s->first.is_reserved && is_empty(s->path) &&
-        read_pass_of((pid_t)c->n.pid, q->fd) != READ_PASSES && !session_confirm(s, c)) {
-        return -EAGAIN;
+    if (q->lock.l_start == DB_SHARED && !s->first.is_reserved && is_empty(s->path)) {
+        read_pass_forget(q->fd); /* its number may have been another database's */
+        if (read_pass_of((pid_t)c->n.pid, q->fd) != READ_PASSES && !session_confirm(s, c)) {
+            return -EAGAIN;
+        }
     }
     s->was_empty = is_empty(s->path);
     if (was_empty && !s->was_empty) {
@@ -354,6 +357,19 @@ static struct session *session_for(struct call *c, const struct request *q, enum
     return s;
 }
 
+/* The daemon confirms no read between a commit of this process and its unlock, for which the writer needs the mutex
+ * that the reader holds now. So that reader is sent back. A writer moves to another mark before it starts a WAL. */
+static bool confirm_read(struct session *s, struct call *c)
+{
+    if (s->lock_at >= 0 && s->committer == c->n.pid) { /* its unlock was interrupted */
+        unlock_wal(s);
+    }
+    if (s->lock_at >= 0 && s->locker == c->n.pid && s->last_write_at == 0) {
+        return true;
+    }
+    return (s->lock_at < 0 || s->committer == 0) && session_confirm(s, c);
+}
+
 /* The answer to a shared lock on a read mark, as far as freshness goes. Old files are never fresh, but a transaction
  * with the write lock gets a better error from its next write. */
 static int64_t admit_read(struct call *c, int fd)
@@ -376,7 +392,7 @@ static int64_t admit_read(struct call *c, int fd)
     }
     if (s->db != NULL && !is_deleted && pass == READ_NEEDS_ROUND_TRIP) {
         session_enter(s, c);
-        answer = session_confirm(s, c) ? GO_ON : -EAGAIN;
+        answer = confirm_read(s, c) ? GO_ON : -EAGAIN;
         pthread_mutex_unlock(&s->mutex);
     } else {
         s->retrier = 0;

@@ -31,8 +31,9 @@
 #define ALLOW BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)
 #define STOP BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_USER_NOTIF)
 #define ALWAYS(nr) IF(JEQ, nr, 0, 1), STOP
-#define OPENS_TO_WRITE(nr, n) \
-    IF(JEQ, nr, 0, 4), LOAD(LOW(n)), IF(JSET, O_ACCMODE | O_TRUNC, 0, 1), STOP, ALLOW
+#define OPENS(nr, n) /* to write, or as SQLite does to read */              \
+    IF(JEQ, nr, 0, 6), LOAD(LOW(n)), IF(JSET, O_ACCMODE | O_TRUNC, 2, 0), \
+        IF(JSET, O_DIRECTORY | O_PATH | O_NONBLOCK, 2, 0), IF(JSET, O_NOFOLLOW, 0, 1), STOP, ALLOW
 #define IF_IN_RANGE /* 7 instructions */                                                      \
     LOAD(LOW(0) + 4), IF(JEQ, FILTER_PASS, 4, 0), LOAD(LOW(0)), IF(JGE, filter_first, 0, 2), \
         IF(JGE, filter_first + filter_count, 1, 0), STOP, ALLOW
@@ -53,13 +54,13 @@ static int install(unsigned flags)
         LOAD(offsetof(struct seccomp_data, arch)), IF(JEQ, ARCH, 1, 0), ALLOW,
         LOAD(offsetof(struct seccomp_data, nr)),
 #ifdef SYS_open
-        OPENS_TO_WRITE(SYS_open, 1), ALWAYS(SYS_creat), ALWAYS(SYS_unlink), ALWAYS(SYS_rmdir),
+        OPENS(SYS_open, 1), ALWAYS(SYS_creat), ALWAYS(SYS_unlink), ALWAYS(SYS_rmdir),
         ALWAYS(SYS_rename), ALWAYS(SYS_link),
 #endif
 #ifdef SYS_renameat
         ALWAYS(SYS_renameat),
 #endif
-        OPENS_TO_WRITE(SYS_openat, 2), ALWAYS(SYS_openat2), ALWAYS(SYS_unlinkat),
+        OPENS(SYS_openat, 2), ALWAYS(SYS_openat2), ALWAYS(SYS_unlinkat),
         ALWAYS(SYS_renameat2), ALWAYS(SYS_linkat), ALWAYS(SYS_truncate),
         IF(JEQ, SYS_ftruncate, 0, 4), LOAD(LOW(1)), IF(JEQ, 0, 0, 1), STOP, /* on any descriptor */
         LOAD(offsetof(struct seccomp_data, nr)),

@@ -1,7 +1,7 @@
 /* The program opens or deletes a file. If it is one of a database below a node's directory:
  *
  *   FILE, FILE-wal   are opened for reading only, so that nothing is written past files.c
- *   FILE-shm         is opened for writing, too: the program publishes what is committed
+ *   FILE-shm         is opened as the program asks: it publishes what is committed, and its read locks are served
  *   FILE-journal     of the first transaction is a temporary file, which no crash leaves
  *
  * Programs keep other files there, too, and neither the name nor an empty file tells which is which.
@@ -75,7 +75,7 @@ static int prepare_wal(struct session *s, const struct call *c)
 }
 
 /* The fence is opened by the extension only: the process may just have loaded it. */
-static int64_t open_database(struct call *c, const char *file, const char *db, enum file_kind kind)
+static int64_t open_database(struct call *c, const char *file, const char *db, enum file_kind kind, int mode)
 {
     int64_t answer = GO_ON;
     struct session *s = session_get(c, db, true, &answer);
@@ -86,7 +86,7 @@ static int64_t open_database(struct call *c, const char *file, const char *db, e
     if (s->db == NULL || kind == FILE_FENCE) {
         answer = GO_ON;
     } else if (kind != FILE_WAL || (answer = prepare_wal(s, c)) == 0) {
-        answer = give(c, file, kind == FILE_SHM ? O_RDWR : O_RDONLY);
+        answer = give(c, file, kind == FILE_SHM ? mode : O_RDONLY);
         if (answer >= 0 && kind != FILE_WAL) {
             origin_note(c, s->pid, (int)answer, db);
         }
@@ -144,7 +144,7 @@ static int64_t open_undecided(struct call *c, const char *file, const struct ope
             return answer;
         }
     }
-    return is_likely && (!exists || st.st_size == 0) ? open_database(c, file, file, FILE_DB) : GO_ON;
+    return is_likely && (!exists || st.st_size == 0) ? open_database(c, file, file, FILE_DB, O_RDWR) : GO_ON;
 }
 
 static int64_t serve_journal(struct call *c, const char *db, bool deletes)
@@ -179,6 +179,11 @@ int64_t names_open(struct call *c, const char *file, const struct open_how *how)
     bool exists = access(file, F_OK) == 0;
     bool may_be_sqlite = (how->flags & FLAGS_LOOKED_AT) == O_CLOEXEC;
 
+    if ((how->flags & O_ACCMODE) == O_RDONLY) {
+        bool is_index = exists && may_be_sqlite && kind == FILE_SHM && db_below_node(db) != NULL && names_is_replica(db);
+
+        return is_index ? open_database(c, file, db, kind, O_RDONLY) : GO_ON;
+    }
     if (exists ? (how->flags & O_EXCL) != 0 || access(file, W_OK) != 0 : (how->flags & O_CREAT) == 0) {
         return GO_ON;
     }
@@ -196,7 +201,7 @@ int64_t names_open(struct call *c, const char *file, const struct open_how *how)
         return -ESTALE;
     }
     if (may_be_sqlite ? names_is_database(db) : names_is_replica(db)) {
-        return open_database(c, file, db, kind);
+        return open_database(c, file, db, kind, O_RDWR);
     }
     return kind == FILE_DB && may_be_sqlite ? open_undecided(c, file, how) : GO_ON;
 }

@@ -142,7 +142,8 @@ static bool decode(const struct call *c, const struct signature *s, struct decod
 /* SQLite follows links itself, but other code would get a writable descriptor through one. */
 static int64_t serve_sqlite(struct call *c, const struct decoded *d)
 {
-    bool opens = (d->how.flags & O_ACCMODE) == O_RDWR && d->how.resolve == 0;
+    bool reads_side_file = (d->how.flags & (O_ACCMODE | O_NOFOLLOW)) == O_NOFOLLOW && db_side_file(d->from.name) > 0;
+    bool opens = ((d->how.flags & O_ACCMODE) == O_RDWR || reads_side_file) && d->how.resolve == 0;
     bool follows = opens && (d->how.flags & O_NOFOLLOW) == 0;
     char file[PATH_MAX];
 
@@ -213,7 +214,7 @@ static int64_t open_read_only(struct call *c, const struct decoded *d)
     return call_give_file(c, d->op.from, file_op_read_only(d->op.flags), 0, AT_LOWEST);
 }
 
-/* The filter does not stop opens for reading, and a static program has no preload_files.c. But a copier opens its
+/* The filter stops few opens for reading, and a static program has no preload_files.c. But a copier opens its
  * source, which takes the lowest free descriptor, and then makes its target. SQLite's opens have O_NOFOLLOW.
  * False: it has opened a replica that must not be read. */
 static bool serve_sources(struct call *c, const char *command)

@@ -112,8 +112,9 @@ bool session_confirm(struct session *s, struct call *c)
         call_may_wait(c);
         is_fresh = s->ext.methods->confirm(s->ext.r, ms, &has_moved) == SQLITE_OK;
         if (!is_fresh && s->unconfirmed_at == 0) {
-            complain("%s: %s. See 'flotilla status'. With the node's setting read = local, programs read what this "
-                     "node has, which may be old", s->path, s->ext.methods->error(s->ext.r));
+            complain("%s: %s. See 'flotilla status'. To read what this node has, which may be old, give its running "
+                     "daemon the setting read = local, or open the file read-only without Flotilla",
+                     s->path, s->ext.methods->error(s->ext.r));
         }
         s->unconfirmed_at = is_fresh ? 0 : run_now();
     }

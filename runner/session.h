@@ -43,6 +43,7 @@ struct session
 
     pthread_mutex_t mutex; /* for the rest, and for db */
     bool was_empty; /* the file, when the process opened it or last began to read */
+    uint32_t locker; /* the thread that took the write lock */
     bool commit_is_next;
     int64_t last_write_at; /* in the WAL */
     bool has_waited; /* in vain, and has not had the lock since */

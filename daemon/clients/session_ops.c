@@ -142,7 +142,8 @@ static void check_wait(struct session *s, struct db *db)
     } else if (is_elsewhere && s->op_is_fresh && session_role(s, s->op_db) < ROLE_WRITE) {
         db->wanted_txid = s->op_txid; /* this user cannot be a guest */
     } else if (is_elsewhere) {
-        op_end(s, FLO_SHUTDOWN, 0, db->state == DB_IS_CLOSED ? "this node is draining" : "this node cannot open its files");
+        op_end(s, FLO_SHUTDOWN, 0,
+               db->state == DB_IS_CLOSED ? "this node is draining" : "this node cannot open its files");
     }
 }
 
@@ -233,6 +234,16 @@ static void check_seen(struct session *s)
     }
 }
 
+/* Short, since the extension adds the way out, and `flotilla status` has the rest. */
+static const char *why_no_leader(const struct node *n, wire_str text)
+{
+    enum standing s = standing_of(n, text, sizeof(wire_str));
+
+    return s == STANDING_DISOWNED || s == STANDING_REFUSED ? "the members refuse this node, which may have been removed"
+           : s == STANDING_SECOND_CLUSTER                  ? "the other nodes know this one from another cluster"
+                                                           : "it reaches no majority of the nodes";
+}
+
 static const char *why_timed_out(const struct session *s, const struct db *db, wire_str text)
 {
     if (!s->op_reads) {
@@ -243,8 +254,7 @@ static const char *why_timed_out(const struct session *s, const struct db *db, w
                : db->owner == DB_FOR_WRITER ? "a transaction on this node keeps it from applying later ones"
                                             : "this node's replica is still catching up";
     }
-    return s->op == OP_APPLY ? "this node is behind Raft's log"
-                             : standing_why_no_leader(s->owner->node, text, "it reaches no majority of the nodes");
+    return s->op == OP_APPLY ? "this node is behind Raft's log" : why_no_leader(s->owner->node, text);
 }
 
 static void open_timed_out(struct session *s, const struct db *db)

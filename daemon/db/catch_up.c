@@ -20,6 +20,12 @@ enum catch_up_result catch_up_look(struct catch_up *c, const struct db *db)
     if (c->has_txid && db->applied.txid >= c->txid) {
         return CATCH_UP_DONE;
     }
-    return waited < (c->has_index ? CATCH_UP_MS : CATCH_UP_CONFIRM_MS) ? CATCH_UP_WAITS
-                                                                       : CATCH_UP_GAVE_UP;
+    if (c->has_index) {
+        return waited < CATCH_UP_MS ? CATCH_UP_WAITS : CATCH_UP_GAVE_UP;
+    }
+    if (waited < CATCH_UP_CONFIRM_MS && (n->view.ready || c->since >= n->read_index->in_vain_until)) {
+        return CATCH_UP_WAITS;
+    }
+    n->read_index->in_vain_until = uv_now(n->loop) + CATCH_UP_CONFIRM_MS;
+    return CATCH_UP_GAVE_UP;
 }

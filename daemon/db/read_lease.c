@@ -140,9 +140,11 @@ static bool leader_grants(const struct node *n)
 
 static void tell(struct read_lease *l, uint64_t index, bool gives_back)
 {
+    struct wire_msg m = {.type = MSG_REACHED, .reached = {index, gives_back}};
+
     l->told = index;
     if (leader_grants(l->node)) {
-        peers_send(l->node->peers, l->node->view.id, &(struct wire_msg){.type = MSG_REACHED, .reached = {index, gives_back}});
+        peers_send(l->node->peers, l->node->view.id, &m);
     }
 }
 

@@ -189,7 +189,7 @@ enum MHD_Result http_backup(struct http_request *req, const char *name,
     enum MHD_Result result;
     int rc = hashes ? read_at(req->c, &want) : FLO_OK;
 
-    if (!http_may_read(req, level, SQL_FRESH_MS, &result)) {
+    if (!http_may_read(req, name, level, SQL_FRESH_MS, &result)) {
         return result;
     }
     if (hashes && want.wiped && catalog_find(req->node->catalog, name) != nullptr) { /* a hash would confirm a guess */

@@ -1,9 +1,10 @@
 /* A request that answers from the catalog first waits until the node has applied all that the cluster had
- * committed when the request came. Otherwise it could miss a drop or a new database. For a fresh read, the node's
- * lease says the same. */
+ * committed when the request came. Otherwise it could miss a drop or a new database. For a fresh read of a database
+ * that the node knows, its lease says the same. */
 #include <stdlib.h>
 
 #include "daemon/base/node.h"
+#include "daemon/db/catalog.h"
 #include "daemon/db/read_lease.h"
 #include "daemon/http/http_routes.h"
 #include "daemon/members/read_index.h"
@@ -73,13 +74,16 @@ enum read_level http_level(const struct http_request *req)
     return level;
 }
 
-bool http_may_read(struct http_request *req, enum read_level level, uint64_t ms, enum MHD_Result *result)
+bool http_may_read(struct http_request *req, const char *db, enum read_level level, uint64_t ms,
+                   enum MHD_Result *result)
 {
-    req->is_current = req->is_current || (level == READ_FRESH && read_lease_want(req->node->read_lease));
+    bool by_lease = level == READ_FRESH && catalog_find(req->node->catalog, db) != NULL;
+
+    req->is_current = req->is_current || (by_lease && read_lease_want(req->node->read_lease));
     if (req->is_current || level == READ_LOCAL) {
         return true;
     }
-    *result = await(req, level == READ_FRESH, level == READ_FRESH && ms > SQL_FRESH_MS ? SQL_FRESH_MS : ms,
+    *result = await(req, by_lease, level == READ_FRESH && ms > SQL_FRESH_MS ? SQL_FRESH_MS : ms,
                     "the read could not be confirmed: " CAUSE ". Ask another node; " SQL_TEXT_LOCAL);
     return false;
 }

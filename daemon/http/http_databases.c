@@ -74,7 +74,7 @@ enum MHD_Result http_list(struct http_request *req, const char *path, const char
     if (!http_match(req, &w)) {
         return http_reply_bad_match(req);
     }
-    if (!http_may_read(req, http_level(req), n->settings.commit_timeout_ms, &result)) {
+    if (!http_may_read(req, "", http_level(req), n->settings.commit_timeout_ms, &result)) {
         return result;
     }
     if (level == NULL && row == NULL && !n->replayed) {

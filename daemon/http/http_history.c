@@ -42,7 +42,7 @@ bool http_may_read_past(struct http_request *req, const char *name, enum MHD_Res
     if (catalog_find(req->node->catalog, name) != NULL) {
         return true;
     }
-    if (req->role != ROLE_ADMIN && !http_may_read(req, http_level(req), SQL_FRESH_MS, result)) {
+    if (req->role != ROLE_ADMIN && !http_may_read(req, name, http_level(req), SQL_FRESH_MS, result)) {
         return false;
     }
     if (!req->node->replayed) {

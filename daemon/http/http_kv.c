@@ -337,7 +337,7 @@ static bool fill_job(struct http_request *req, const struct method *m,
     }
     job->class = job->request.level == READ_LINEARIZABLE ? SQL_LINEARIZABLE : m->class;
     if (m->class == SQL_LOCAL && job->request.level == READ_FRESH &&
-        !http_may_read(req, READ_FRESH, req->node->settings.kv_timeout_ms, result)) {
+        !http_may_read(req, req->node->settings.kv, READ_FRESH, req->node->settings.kv_timeout_ms, result)) {
         return false;
     }
     if (m->op == KV_POST && !new_id(req, job->request.id, &bad)) {

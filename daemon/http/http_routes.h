@@ -238,8 +238,10 @@ enum MHD_Result http_reply_bad_match(struct http_request *req);
 enum MHD_Result http_catch_up(struct http_request *req);
 void http_catch_up_end(struct http_catch_up *c);
 
-/* The same, for a read, which waits for at most ms. False: it waits or is refused, and the route returns *result. */
-bool http_may_read(struct http_request *req, enum read_level level, uint64_t ms, enum MHD_Result *result);
+/* The same for a read of this database, or with "" of their list. It waits for at most ms. False: it waits or is
+ * refused, and the route returns *result. */
+bool http_may_read(struct http_request *req, const char *db, enum read_level level, uint64_t ms,
+                   enum MHD_Result *result);
 enum read_level http_level(const struct http_request *req); /* by its URL, or else the setting `read` */
 
 /* http_drop.c: DELETE /_db/NAME, and DELETE /_db?match=PATTERN */

@@ -238,7 +238,7 @@ static enum MHD_Result submit(struct http_request *req, const char *name)
     if (node != 0 && node != req->node->settings.id) {
         return http_kv_submit(req, node);
     }
-    if (awaits_majority(req, job) && !http_may_read(req, http_level(req), job->timeout_ms, &result)) {
+    if (awaits_majority(req, job) && !http_may_read(req, name, http_level(req), job->timeout_ms, &result)) {
         return result;
     }
     if (r->has_key && req->role == ROLE_ADMIN) { /* who may read the past of one that was dropped */

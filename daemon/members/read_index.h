@@ -16,6 +16,7 @@ struct read_index
     uint64_t asked_at;            /* uv_now() */
     uint64_t index, since; /* the last answer, and when it was asked for; 0: there was none */
     uint64_t term;         /* of the leader that gave it */
+    uint64_t in_vain_until; /* a backup has waited for a leader; that of the next database need not (catch_up.c) */
 };
 
 void read_index_init(struct read_index *c, struct node *n);

@@ -221,12 +221,13 @@ static bool may_be_behind(const struct sql_slot *k, int rc)
 }
 
 /* A fresh read of the schema would get this node a lease, for which all writers wait. A write can do without:
- * SQLite compiles it again under the lock if the schema was old. */
+ * SQLite compiles it again under the lock if the schema was old. But inside a transaction, a virtual table that reads
+ * when it connects would leave an old snapshot open. */
 static bool compiles_as_write(struct sql_slot *k, const char *sql, struct sql_statement *s, const char **rest)
 {
     int rc = SQLITE_ERROR;
 
-    if (k->connection.level == READ_FRESH && sql_class_of_slot(k->slot) >= SQL_WRITE &&
+    if (k->connection.level == READ_FRESH && sql_class_of_slot(k->slot) >= SQL_WRITE && sqlite3_get_autocommit(k->db) &&
         (sql_changes_rows(sql) || sql_is(sql_first_word(sql), "BEGIN"))) {
         sql_set_level(k, READ_LOCAL);
         rc = compile(k, sql, s, rest);

@@ -236,7 +236,7 @@ class TestStoppedNeighbour(harness.ClusterTest):
 
     def test_a_reader_does_without_the_mark_that_it_keeps(self):
         node = self.cluster.leader()
-        reader = self.client(node)
+        reader = self.client(node, read="local")
         reader.sql("CREATE TABLE t(n)")
         self.assertEqual(reader.one("SELECT count(*) FROM t"), 0)  # which makes the mark
         reader.sql("INSERT INTO t VALUES (1)")

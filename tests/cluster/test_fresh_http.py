@@ -167,6 +167,18 @@ class TestCutOff(FreshTest):
             self.assertEqual(status, 503, answer)
             self.assertRegex(json.dumps(answer), "majority.*level=local")
 
+    def test_a_write_that_fails_to_compile_leaves_no_old_snapshot(self):
+        """FTS5 reads its settings while the statement is compiled."""
+        self.ok(self.sql(1, "CREATE VIRTUAL TABLE f USING fts5(x)"))
+        self.cluster.wait_converged(self.database)
+        path, baton = f"/_libsql/{self.database}/fresh/db/v2/pipeline?timeout=1", None
+        for sql in "BEGIN", "INSERT INTO f(missing) VALUES (1)", READ:
+            status, answer = self.ask(3, "POST", path, {"baton": baton, "requests": [{"type": "execute", "stmt": {"sql": sql}}]})
+            if sql == "BEGIN":
+                self.cut_off(3)
+            baton = answer.get("baton", baton)
+        self.assertNotIn("rows", json.dumps(answer), status)
+
     def test_commands_refuse_and_name_their_option(self):
         self.cut_off(3)
         one, folder = self.cluster.base / "one.copy", self.cluster.base / "all"
@@ -182,6 +194,16 @@ class TestCutOff(FreshTest):
         self.assertEqual([done.returncode for done in local], [0, 0, 0, 4, 4], local)
         self.assertEqual(local[0].stdout.split()[-1], "1")
         self.assertEqual([self.value_in(one), self.value_in(folder / f"{self.database}.db")], [1, 1])
+
+    def test_a_survivor_does_not_wait_for_a_majority_anew_for_each_database(self):
+        for n in range(8):
+            self.ok(self.ask(1, "PUT", f"/_db/many{n}"))
+            self.ok(self.sql(1, "CREATE TABLE t(n)", database=f"many{n}"))
+        self.cut_off(3)
+        with Timed() as t:
+            done = self.command(3, "backup", "--all", self.cluster.base / "many", "--local")
+        self.assertEqual((done.returncode, len(list((self.cluster.base / "many").glob("many*.db")))), (4, 8), done)
+        self.assertLess(t.seconds, 8 * 3)  # CATCH_UP_CONFIRM_MS
 
     def test_a_node_that_starts_alone_serves_local_reads(self):
         entry = self.ok(self.ask(3, "POST", "/api/kv", {"key": "k", "value": "v"}))

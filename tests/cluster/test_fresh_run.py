@@ -1,7 +1,10 @@
 #!/usr/bin/python3
 """Under `flotilla run`, in both ways, a read sees every COMMIT that has returned (doc/programs.md)."""
+import os
+import shutil
 import signal
 import time
+import unittest
 
 import faultproxy
 import harness
@@ -82,6 +85,30 @@ class TestFresh(Programs, faultproxy.PartitionTest):
             self.assert_fresh(writer, reader, 1)
             reader.close()
 
+    @unittest.skipUnless(os.geteuid() == 0, "changes its user")
+    def test_a_user_who_may_only_read(self):
+        base, node, writer = self.cluster.base, self.cluster[3], self.program(1)
+        for file in harness.CLI, harness.EXTENSION, harness.BUILD / "runner/flotilla-run.so", BUNDLED, STATIC:
+            (base / file.parent.name).mkdir(exist_ok=True)
+            shutil.copy(file, base / file.parent.name)
+        for file in base, self.cluster.dir, node.dir:
+            file.chmod(0o755)
+        node.db(self.database).chmod(0o640)
+        index = node.db(self.database).with_suffix(".db-shm")
+        harness.wait_for("the other files to follow", lambda: index.stat().st_mode & 0o777 == 0o640)
+        run = ["setpriv", "--reuid=61002", "--regid=0", "--clear-groups", base / "cli/flotilla", "run", "--quiet", "--"]
+        for kind in BUNDLED, STATIC:
+            reader = self.start(base / "cluster" / kind.name, before=run).open(node.db(self.database))
+            self.assert_fresh(writer, reader)
+            self.assertEqual(reader.stderr(), "")
+
+    def test_a_thread_that_waits_for_a_read_does_not_keep_another_from_unlocking(self):
+        """The lease does not cover a database while it takes a transaction of several entries."""
+        p = self.program(1, STATIC, timeout_ms=30000)
+        p.send(".repeat 3 2 REPLACE INTO t(rowid, n) VALUES (1, randomblob(1500000))")
+        p.repeated()
+        self.assertEqual(p.stderr(), "")
+
     def test_steady_reads_take_no_round_trips(self):
         for kind in KINDS:
             reader = self.program(3, kind)
@@ -152,7 +179,8 @@ class TestFaults(Programs, faultproxy.PartitionTest):
         writer.send(f".repeat 1 3 {INSERT}")
         for reader in readers:
             reader.send(f".repeat 3 1.5 {COUNT}")
-            self.assertLess(max(longest for _, _, longest in reader.repeated()), 1.5 * harness.SLOWNESS)
+            self.assertLess(max(longest for _, _, longest in reader.repeated()), 1.5 * harness.SLOWNESS,
+                            reader.stderr())
         ((done, _, _),) = writer.repeated()
         self.assertEqual([reader.one(COUNT) for reader in readers], [str(done)] * 2)
         self.revive()
@@ -180,6 +208,13 @@ class TestLocal(Programs, faultproxy.PartitionTest):
         for kind in KINDS:
             reader = self.program(3, kind)
             self.assertEqual((reader.one(COUNT), reader.stderr()), ("0", ""))
+
+    def test_reads_do_not_wait_for_the_supervisor(self):
+        self.make_table()
+        p = self.program(1, BUNDLED)
+        p.do(f"{INSERT}; SELECT 1 FROM t")
+        os.kill(p.supervisor(), signal.SIGSTOP)
+        self.assertEqual(p.one(COUNT), "1")
 
 
 if __name__ == "__main__":

@@ -169,7 +169,7 @@ class TestCorrupt(PageTest):
         wait_for("the others to offer the database", lambda: all(
             int(m["databases"][self.database]["txid"]) == int(txid) for m in self.node.http("/status")[1]["members"]
             if not m["self"]))
-        reader = self.client(self.node)
+        reader = self.client(self.node, read="local")
         hashes = self.path.with_suffix(".db-pos")
         at = POS_HASHES + 8 * (self.flip_mark(self.path) - 1)
         before = hashes.read_bytes()[at:at + 8]
@@ -211,7 +211,7 @@ class TestCorrupt(PageTest):
         self.clients.append(reader)
         reader.call("become", READER_ID, [self.path.stat().st_gid])
         self.node.kill()
-        reader.open(self.path)
+        reader.open(f"file:{self.path}?flotilla_read=local", uri=True)
         self.assert_refused(reader)
         self.node.start()
         self.assert_repaired(is_logged=False)

@@ -1,8 +1,10 @@
 #!/usr/bin/python3
 """By default a read sees every COMMIT that has returned, on any node; what that costs, and who waits for whom."""
+import contextlib
 import itertools
 import os
 import signal
+import sqlite3
 import statistics
 import struct
 import subprocess
@@ -15,6 +17,29 @@ from harness import Timed, wait_for
 
 INSERT, COUNT = "INSERT INTO t VALUES (1)", "SELECT count(*) FROM t"
 LOCKED, CANTOPEN = 6, 14
+TWO_THREADS = """
+import sqlite3, sys, threading
+extension, main, other, elsewhere = sys.argv[1:]
+loader = sqlite3.connect(":memory:")
+loader.enable_load_extension(True)
+loader.load_extension(extension)
+writer, neighbour = (
+    sqlite3.connect(f"file:{main}?cache=shared", uri=True, isolation_level=None, check_same_thread=False) for _ in "ab")
+reader, is_over, stale = sqlite3.connect(elsewhere), threading.Event(), 0
+writer.execute("ATTACH ? AS other", (other,))
+def disturb():
+    n = 0
+    while not is_over.is_set():
+        neighbour.execute(f"SELECT {(n := n + 1)}")
+thread = threading.Thread(target=disturb)
+thread.start()
+for n in range(1, 41):
+    writer.executescript("BEGIN IMMEDIATE; INSERT INTO t VALUES (1); COMMIT")
+    stale += reader.execute("SELECT count(*) FROM t").fetchall() != [(n,)]
+is_over.set()
+thread.join()
+print(stale)
+"""
 
 
 def has_lease(node):
@@ -67,7 +92,16 @@ class TestFresh(LeaseTest):
         for options in "mode=ro", "cache=shared", "flotilla_reserve=always":
             self.assert_sees_each(writer, self.opened(1, options))
         self.assert_sees_each(self.opened(2, "cache=shared"), self.client(1))
-        self.assert_sees_each(self.opened(2, "flotilla_pipeline=on"), self.client(1), ["BEGIN IMMEDIATE", INSERT, "COMMIT"])
+        self.assert_sees_each(self.opened(2, "flotilla_pipeline=on"), self.client(1),
+                              ["BEGIN IMMEDIATE", INSERT, "COMMIT"])
+
+    def test_the_uri_counts_also_if_the_extension_is_loaded_later(self):
+        def level_of(option):
+            client = self.opened(1, f"flotilla_read={option}", extension=False)
+            client.call("load", "main", str(harness.EXTENSION))
+            return client.one("PRAGMA flotilla_read")
+        self.assertEqual([level_of(level) for level in ("local", "linearizable")], ["local", "linearizable"])
+        self.assertRaisesRegex(harness.SqlError, "wrong value", level_of, "fast")
 
     def test_a_large_transaction(self):
         self.assert_sees_each(self.client(2), self.client(1), ["INSERT INTO t VALUES (randomblob(6000000))"], 2)
@@ -79,6 +113,26 @@ class TestFresh(LeaseTest):
         for database in self.database, other:
             self.assert_sees_each(writer, self.client(1, database),
                                   ["BEGIN", INSERT, "INSERT INTO other.t VALUES (1)", "COMMIT"])
+
+    def test_a_shared_cache_that_another_thread_uses_during_the_commit(self):
+        other = self.cluster[2].db(f"{self.database}_other")
+        self.client(2, other.stem).sql("CREATE TABLE u(n)")
+        files = self.cluster[2].db(self.database), other, self.cluster[1].db(self.database)
+        done = subprocess.run([harness.PYTHON, "-c", TWO_THREADS, harness.EXTENSION, *files],
+                              capture_output=True, text=True, timeout=120,
+                              env=harness.child_environment(sanitized_extension=True))
+        self.assertEqual((done.stdout, done.stderr), ("0\n", ""))
+
+    def test_a_file_that_was_put_in_its_place_is_not_read_instead(self):
+        name = f"{self.database}_seeded"
+        self.cluster[3].kill()
+        self.client(2, name).sql("CREATE TABLE t AS SELECT 1")
+        with contextlib.closing(sqlite3.connect(self.cluster[3].db(name))) as seed:
+            seed.execute("CREATE TABLE t(n)")
+        for options in "mode=ro", "mode=rw":
+            self.assert_sql_fails([LOCKED], lambda o=options: self.opened(3, o, name, timeout=0.3).sql(COUNT))
+        self.cluster[3].db(name).unlink()
+        self.revive()
 
     def test_a_write_that_reads_another_database(self):
         writer, copier = self.client(2), self.client(1, f"{self.database}_copy")
@@ -160,6 +214,18 @@ class TestCutOff(LeaseTest):
         for client in reader, self.opened(3, "flotilla_read=local"), self.plain(3):
             self.assertEqual(client.one(COUNT), 0)
 
+    def test_so_do_an_attached_database_and_vacuum_into(self):
+        self.client(3, f"{self.database}_main").sql("CREATE TABLE u(n)")
+        copier, copy = self.client(3, timeout=0.3), str(self.cluster.base / "vacuumed")
+        copier.sql(COUNT)
+        self.cut_off()
+        reader = self.client(3, f"{self.database}_main", timeout=0.3, read="local")
+        reader.sql("ATTACH ? AS a", str(self.cluster[3].db(self.database)))
+        self.assertIn("PRAGMA a.flotilla_read=local", str(self.assert_sql_fails([LOCKED], lambda: reader.sql(COUNT))))
+        reader.sql("PRAGMA a.flotilla_read=local")
+        self.assertEqual(reader.one(COUNT), 0)
+        self.assertRaisesRegex(harness.SqlError, "flotilla_read=local", copier.sql, "VACUUM INTO ?", copy)
+
     def test_a_leader_that_does_not_know_of_its_successor(self):
         reader = self.client(1, timeout=0.4)
         reader.sql(COUNT)
@@ -171,10 +237,13 @@ class TestCutOff(LeaseTest):
             return subprocess.run(command, capture_output=True, text=True, timeout=30,
                                   env=harness.child_environment(sanitized_extension=True)).stderr
         self.cut_off()
-        shell = ["sqlite3", "-cmd", f".load {harness.EXTENSION}", "-cmd", ".timeout 300", self.cluster[3].db(self.database)]
+        self.client(1, f"{self.database}_new").sql("CREATE TABLE t(n)")
         backup = f".backup {self.cluster[3].dir.parent / 'backup'}"
-        self.assertIn("locked", backup_errors([*shell, backup]))
-        self.assertEqual(backup_errors([*shell, "PRAGMA flotilla_read=local", backup]), "")
+        for name in self.database, f"{self.database}_new":
+            shell = ["sqlite3", "-cmd", f".load {harness.EXTENSION}", "-cmd", ".timeout 300", self.cluster[3].db(name)]
+            self.assertIn("locked", backup_errors([*shell, backup]))
+            self.assertEqual(backup_errors([*shell, "PRAGMA flotilla_read=local", backup]), "")
+            self.assertEqual(self.client(3, name).one("SELECT node_id FROM flotilla_status"), 3)
 
     def test_the_setting_is_the_default_of_every_connection(self):
         def set_level(level):

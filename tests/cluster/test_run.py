@@ -235,13 +235,6 @@ class TestWriters(RunTest):
                 rows += p.repeated()[0][0]
             self.assertLess(os.path.getsize(f"{node.db(self.database)}-wal"), 25000 * 4120)
 
-    def test_reads_do_not_wait_for_the_supervisor(self):
-        self.make_table()
-        p = self.program(1, BUNDLED)
-        p.do(f"{INSERT}; SELECT 1 FROM t")
-        os.kill(p.supervisor(), signal.SIGSTOP)
-        self.assertEqual(p.one("SELECT count(*) FROM t"), "1")
-
 
 @unittest.skipUnless(platform.machine() == "x86_64", "elsewhere handlers need SA_RESTART before Linux 7.4")
 class TestSignals(RunTest):
