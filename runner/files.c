@@ -23,6 +23,7 @@
 #include "runner/handlers.h"
 #include "runner/origin.h"
 #include "runner/read_pass.h"
+#include "runner/read_turns.h"
 #include "runner/session.h"
 
 static bool is_empty(const char *path)
@@ -200,7 +201,7 @@ static int64_t lock_db_to_read(struct session *s, struct call *c, const struct r
 
     if (q->lock.l_start == DB_SHARED && !s->first.is_reserved && is_empty(s->path)) {
         read_pass_forget(q->fd); /* its number may have been another database's */
-        if (read_pass_of((pid_t)c->n.pid, q->fd) != READ_PASSES && !session_confirm(s, c)) {
+        if (read_pass_of((pid_t)c->n.pid, q->fd) != READ_PASSES && !session_confirm(s, c, &(bool){})) {
             return -EAGAIN;
         }
     }
@@ -357,17 +358,15 @@ static struct session *session_for(struct call *c, const struct request *q, enum
     return s;
 }
 
-/* The daemon confirms no read between a commit of this process and its unlock, for which the writer needs the mutex
- * that the reader holds now. So that reader is sent back. A writer moves to another mark before it starts a WAL. */
-static bool confirm_read(struct session *s, struct call *c)
+static bool confirm_read(struct session *s, struct call *c, int fd)
 {
+    bool moves_writers_mark;
+
     if (s->lock_at >= 0 && s->committer == c->n.pid) { /* its unlock was interrupted */
         unlock_wal(s);
     }
-    if (s->lock_at >= 0 && s->locker == c->n.pid && s->last_write_at == 0) {
-        return true;
-    }
-    return (s->lock_at < 0 || s->committer == 0) && session_confirm(s, c);
+    moves_writers_mark = s->lock_at >= 0 && s->locker == c->n.pid && s->last_write_at == 0;
+    return moves_writers_mark || read_turns_admit(s, c, fd);
 }
 
 /* The answer to a shared lock on a read mark, as far as freshness goes. Old files are never fresh, but a transaction
@@ -392,10 +391,10 @@ static int64_t admit_read(struct call *c, int fd)
     }
     if (s->db != NULL && !is_deleted && pass == READ_NEEDS_ROUND_TRIP) {
         session_enter(s, c);
-        answer = confirm_read(s, c) ? GO_ON : -EAGAIN;
+        answer = confirm_read(s, c, fd) ? GO_ON : -EAGAIN;
         pthread_mutex_unlock(&s->mutex);
     } else {
-        s->retrier = 0;
+        s->has_passed = true;
         answer = GO_ON;
     }
     s->read_at = s->db != NULL ? fd : -1;

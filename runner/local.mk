@@ -12,6 +12,7 @@ runner_sources = $(file_op_sources) runner/paths.c \
     runner/checker.c runner/checker.h runner/cmd_run.c runner/files.c \
     runner/filter.c runner/filter.h \
     runner/keeper.c runner/keeper.h runner/names.c runner/origin.c runner/origin.h runner/run.h \
+    runner/read_turns.c runner/read_turns.h \
     runner/session.c runner/session.h runner/supervisor.c runner/tether.c runner/tether.h \
     runner/catch_up.c runner/catch_up.h runner/descendants.c runner/descendants.h \
     runner/reporter.c runner/reporter.h runner/singleton.c \

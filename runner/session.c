@@ -100,17 +100,15 @@ void session_reserve(struct session *s, struct call *c)
     }
 }
 
-/* If the replica moves meanwhile, SQLite finds its header old and asks again at once. To confirm that, too, would
- * never end while others write. */
-bool session_confirm(struct session *s, struct call *c)
+bool session_confirm(struct session *s, struct call *c, bool *has_moved)
 {
-    bool has_moved = false, is_fresh = s->retrier == c->n.pid && run_now() < s->retry_until;
+    bool is_fresh = false;
 
-    if (!is_fresh && run_now() >= s->unconfirmed_at + PAUSE_MS) {
+    if (run_now() >= s->unconfirmed_at + PAUSE_MS) {
         int ms = s->unconfirmed_at == 0 ? PATIENCE_MS : PAUSE_MS / 4;
 
         call_may_wait(c);
-        is_fresh = s->ext.methods->confirm(s->ext.r, ms, &has_moved) == SQLITE_OK;
+        is_fresh = s->ext.methods->confirm(s->ext.r, ms, has_moved) == SQLITE_OK;
         if (!is_fresh && s->unconfirmed_at == 0) {
             complain("%s: %s. See 'flotilla status'. To read what this node has, which may be old, give its running "
                      "daemon the setting read = local, or open the file read-only without Flotilla",
@@ -118,8 +116,6 @@ bool session_confirm(struct session *s, struct call *c)
         }
         s->unconfirmed_at = is_fresh ? 0 : run_now();
     }
-    s->retrier = is_fresh && has_moved ? c->n.pid : 0;
-    s->retry_until = run_now() + AGAIN_MS;
     return is_fresh;
 }
 

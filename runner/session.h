@@ -15,6 +15,16 @@
 
 enum file_kind { FILE_OTHER, FILE_DB, FILE_WAL, FILE_SHM, FILE_JOURNAL, FILE_FENCE };
 
+#define READ_TURNS 61
+
+/* A thread whose read lock was refused, and which will ask again; see read_turns.h. */
+struct read_turn
+{
+    uint32_t thread;
+    int64_t until;
+    bool is_confirmed, has_old_header;
+};
+
 struct session
 {
     /* Under the mutex of the list. */
@@ -48,8 +58,8 @@ struct session
     int64_t last_write_at; /* in the WAL */
     bool has_waited; /* in vain, and has not had the lock since */
     int64_t unconfirmed_at; /* when a read last waited in vain; 0: one has been confirmed since */
-    _Atomic uint32_t retrier; /* the thread whose confirmed read begins again, */
-    int64_t retry_until;      /* before this time */
+    struct read_turn turns[READ_TURNS]; /* by the thread's number */
+    _Atomic bool has_passed;            /* a read, by the node's lease */
     int write_error; /* of this transaction */
     uint64_t fence_serial;
     struct first first;
@@ -79,8 +89,8 @@ void session_want_lock(struct session *s, bool wants);
 /* Have the write lock kept for the transaction that is about to read. */
 void session_reserve(struct session *s, struct call *c);
 
-/* Make the caller's read fresh. False: the program is to hear "busy". */
-bool session_confirm(struct session *s, struct call *c);
+/* Bring the replica up to date. False: the program is to hear "busy". */
+bool session_confirm(struct session *s, struct call *c, bool *has_moved);
 
 /* Take the cluster's write lock. False: the program is to hear "busy". */
 bool session_lock(struct session *s, struct call *c);

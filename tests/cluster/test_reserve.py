@@ -71,7 +71,7 @@ class TestAuto(ReserveTest):
         self.assertEqual(client.receive(), [(21,)])
 
     def test_a_kind_that_never_wrote_asks_nobody(self):
-        client = self.taught(2)
+        client = self.taught(2, read="local")
         run(client, ["BEGIN", "SELECT count(*) FROM t", READ, "COMMIT"], 10)
         self.assertEqual(client.one("SELECT connected FROM flotilla_client"), 0)
 
