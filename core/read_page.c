@@ -107,7 +107,8 @@ struct read_page *read_page_take(const char *dir, int *fd)
 
     dirfile_path(dir, READ_PAGE_FILE, path);
     *fd = open(path, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0640);
-    if (*fd < 0 || (errno = posix_fallocate(*fd, 0, sizeof *p)) != 0 || (p = map(*fd, PROT_READ | PROT_WRITE)) == NULL) {
+    if (*fd < 0 || (errno = posix_fallocate(*fd, 0, sizeof *p)) != 0 ||
+        (p = map(*fd, PROT_READ | PROT_WRITE)) == NULL) {
         return NULL;
     }
     (void)fchmod(*fd, 0640); /* a reader that cannot open it asks the daemon each time */

@@ -125,7 +125,8 @@ static int count(struct replicated *r, int code)
 {
     r->commit_is_unknown = code == FLOTILLA_SQLITE_UNKNOWN;
     if (code == SQLITE_OK) {
-        r->unseen = r->txn.answer == ANSWER_SEEN ? SEEN : r->txn.answer == ANSWER_NONE ? UNSEEN_BY_GUEST : UNSEEN_BY_DAEMON;
+        r->unseen = r->txn.answer == ANSWER_SEEN ? SEEN
+                    : r->txn.answer == ANSWER_NONE ? UNSEEN_BY_GUEST : UNSEEN_BY_DAEMON;
         atomic_store(&r->counters.last_txid, r->commit_txid);
         atomic_fetch_add(&r->counters.commits, 1);
     } else if (r->commit_is_unknown) {

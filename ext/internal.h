@@ -228,7 +228,7 @@ struct replicated
     uint64_t commit_txid; /* last commit attempt; 0: none */
     uint64_t commit_id;
     bool commit_is_unknown;
-    enum { SEEN, UNSEEN_BY_DAEMON, UNSEEN_BY_GUEST } unseen; /* its COMMIT has yet to wait for readers; who decided it */
+    enum { SEEN, UNSEEN_BY_DAEMON, UNSEEN_BY_GUEST } unseen; /* its COMMIT awaits readers; who decided it */
     uint32_t ended_lease; /* a commit under this program's lease was refused; or 0 */
     struct counters counters;
     char error[256]; /* under registry_enter() */

@@ -180,9 +180,9 @@ int64_t names_open(struct call *c, const char *file, const struct open_how *how)
     bool may_be_sqlite = (how->flags & FLAGS_LOOKED_AT) == O_CLOEXEC;
 
     if ((how->flags & O_ACCMODE) == O_RDONLY) {
-        bool is_index = exists && may_be_sqlite && kind == FILE_SHM && db_below_node(db) != NULL && names_is_replica(db);
+        bool is_index = exists && may_be_sqlite && kind == FILE_SHM && db_below_node(db) != NULL;
 
-        return is_index ? open_database(c, file, db, kind, O_RDONLY) : GO_ON;
+        return is_index && names_is_replica(db) ? open_database(c, file, db, kind, O_RDONLY) : GO_ON;
     }
     if (exists ? (how->flags & O_EXCL) != 0 || access(file, W_OK) != 0 : (how->flags & O_CREAT) == 0) {
         return GO_ON;

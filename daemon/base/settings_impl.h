@@ -17,7 +17,9 @@
 #define MIB (KIB * 1024)
 #define GIB (MIB * 1024)
 
-enum setting_kind { STRING, ADDRESS, U32, MS, SPAN, SIZE, LEVEL, MEMBERS, NODES, SWITCH, READ, RESERVE, ARCHIVE, RECIPIENTS };
+enum setting_kind {
+    STRING, ADDRESS, U32, MS, SPAN, SIZE, LEVEL, MEMBERS, NODES, SWITCH, READ, RESERVE, ARCHIVE, RECIPIENTS
+};
 
 /* LIVE: a running daemon takes another value. LOCAL: the cluster cannot set it. DELETES: it decides how much of
  * the past is kept; cli/setup/settings.c lists these too. IN_FILE: no flag or variable can set it. */

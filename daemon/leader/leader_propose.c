@@ -151,7 +151,8 @@ static void proposed_done(struct leader *l, struct proposed *p, int rc)
         l->node->counters.proposals_failed++;
     }
     if (was.request != 0 && was.request != UNASKED) {
-        leader_reply(l, was.from, was.request, rc, was.txid, rc == FLO_OK && readers_are_only(l, 0) ? WIRE_IS_SEEN : "");
+        leader_reply(l, was.from, was.request, rc, was.txid,
+                     rc == FLO_OK && readers_are_only(l, 0) ? WIRE_IS_SEEN : "");
     }
     if (was.also_request != 0) {
         leader_reply(l, was.also_from, was.also_request, rc, was.txid, "");

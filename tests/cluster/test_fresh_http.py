@@ -173,7 +173,8 @@ class TestCutOff(FreshTest):
         self.cluster.wait_converged(self.database)
         path, baton = f"/_libsql/{self.database}/fresh/db/v2/pipeline?timeout=1", None
         for sql in "BEGIN", "INSERT INTO f(missing) VALUES (1)", READ:
-            status, answer = self.ask(3, "POST", path, {"baton": baton, "requests": [{"type": "execute", "stmt": {"sql": sql}}]})
+            requests = [{"type": "execute", "stmt": {"sql": sql}}]
+            status, answer = self.ask(3, "POST", path, {"baton": baton, "requests": requests})
             if sql == "BEGIN":
                 self.cut_off(3)
             baton = answer.get("baton", baton)
