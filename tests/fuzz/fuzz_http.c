@@ -191,7 +191,7 @@ int node_force_resync(struct node *n, const char *target, char *text,
 }
 
 /* For http_catch_up.c: this server cannot suspend a request, so its node is always current. */
-bool http_may_read(struct http_request *req, enum read_level, uint64_t, enum MHD_Result *)
+bool http_may_read(struct http_request *req, const char *, enum read_level, uint64_t, enum MHD_Result *)
 {
     req->is_current = true;
     return true;
