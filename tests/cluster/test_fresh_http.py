@@ -10,7 +10,7 @@ import time
 
 import suite
 from distant import DistantTest
-from harness import SLOWNESS, Timed, parse, wait_for
+from harness import Timed, parse, wait_for
 
 READ = "SELECT max(n) FROM t"
 LINGER_S = 2  # more than READ_LINGER_MS
@@ -143,6 +143,7 @@ class TestWithMajority(FreshTest):
 
 
 class TestCutOff(FreshTest):
+    @suite.benchmark
     def test_reads_are_refused_and_local_ones_do_not_wait_behind_them(self):
         baton = self.ok(self.sql(3, "PRAGMA foreign_keys = ON", baton=None))["baton"]
         self.cut_off(3)
@@ -162,7 +163,7 @@ class TestCutOff(FreshTest):
             self.ok(self.ask(3, "GET", "/api/kv?level=local"))
             self.assertEqual(self.sql(3, READ, "?level=local", database="never")[0], 404)
             self.assertEqual([r.result() for r in refused if r.done()], [])
-        self.assertLess(all_of_them.seconds, 9 * SLOWNESS)
+        suite.speed("25 refusals at once", all_of_them.seconds, 9)
         for status, answer in (r.result() for r in refused):
             self.assertEqual(status, 503, answer)
             self.assertRegex(json.dumps(answer), "majority.*level=local")
@@ -196,6 +197,7 @@ class TestCutOff(FreshTest):
         self.assertEqual(local[0].stdout.split()[-1], "1")
         self.assertEqual([self.value_in(one), self.value_in(folder / f"{self.database}.db")], [1, 1])
 
+    @suite.benchmark
     def test_a_survivor_does_not_wait_for_a_majority_anew_for_each_database(self):
         for n in range(8):
             self.ok(self.ask(1, "PUT", f"/_db/many{n}"))
@@ -204,7 +206,7 @@ class TestCutOff(FreshTest):
         with Timed() as t:
             done = self.command(3, "backup", "--all", self.cluster.base / "many", "--local")
         self.assertEqual((done.returncode, len(list((self.cluster.base / "many").glob("many*.db")))), (4, 8), done)
-        self.assertLess(t.seconds, 8 * 3)  # CATCH_UP_CONFIRM_MS
+        suite.speed("a survivor's backup of eight databases", t.seconds, 15)
 
     def test_a_node_that_starts_alone_serves_local_reads(self):
         entry = self.ok(self.ask(3, "POST", "/api/kv", {"key": "k", "value": "v"}))

@@ -8,6 +8,7 @@ import unittest
 
 import faultproxy
 import harness
+import suite
 from running import BUNDLED, SHARED, STATIC, Programs
 
 INSERT, COUNT = "INSERT INTO t VALUES (1)", "SELECT count(*) FROM t"
@@ -142,6 +143,7 @@ class TestFaults(Programs, faultproxy.PartitionTest):
         self.proxy.cut([3], [1, 2])
         self.client(1).sql(INSERT)
 
+    @suite.benchmark
     def test_without_a_majority_a_read_fails_and_the_way_out_is_said_once(self):
         readers = self.readers(3, (BUNDLED, STATIC))
         self.cut_off_node_3()
@@ -151,7 +153,7 @@ class TestFaults(Programs, faultproxy.PartitionTest):
         for reader in readers:
             self.assert_sql_fails([PROTOCOL], reader.receive)
             self.assertEqual(reader.stderr().count("read = local"), 1, reader.stderr())
-        self.assertLess(time.monotonic() - begun, 22 * harness.SLOWNESS)  # SQLite itself sleeps for 10 s
+        suite.speed("a refusal under seccomp", time.monotonic() - begun, 22)  # SQLite itself sleeps for 10 s
         self.proxy.command("heal")
         self.assertEqual([reader.one(COUNT) for reader in readers], ["1", "1"])
 
@@ -171,6 +173,7 @@ class TestFaults(Programs, faultproxy.PartitionTest):
             program.repeated()
         self.assertEqual([reader.stderr() for reader in readers], [""] * 3)
 
+    @suite.benchmark
     def test_reads_go_on_without_the_daemon_while_others_write(self):
         readers = self.readers(3, (BUNDLED, STATIC))
         self.cluster.make_lead(self.cluster[1])
@@ -179,8 +182,8 @@ class TestFaults(Programs, faultproxy.PartitionTest):
         writer.send(f".repeat 1 3 {INSERT}")
         for reader in readers:
             reader.send(f".repeat 3 1.5 {COUNT}")
-            self.assertLess(max(longest for _, _, longest in reader.repeated()), 1.5 * harness.SLOWNESS,
-                            reader.stderr())
+            suite.speed("a thread's longest read", max(longest for _, _, longest in reader.repeated()), 0.3)
+            self.assertEqual(reader.stderr(), "")
         ((done, _, _),) = writer.repeated()
         self.assertEqual([reader.one(COUNT) for reader in readers], [str(done)] * 2)
         self.revive()
