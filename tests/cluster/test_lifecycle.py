@@ -312,7 +312,7 @@ class TestRestart(harness.ClusterTest):
         self.wait_rows(1, c.one("SELECT count(*) FROM t"))
 
     @suite.alone
-    def test_without_any_daemon_a_write_is_busy_within_its_timeout_and_reads_go_on(self):
+    def test_without_any_daemon_a_write_is_busy_within_its_timeout_and_local_reads_go_on(self):
         """With its own away, but not all, see test_swap.py."""
         self.client(2).sql("CREATE TABLE t AS SELECT 1 AS x")
         c = self.client(2, timeout=1.0)
@@ -320,10 +320,11 @@ class TestRestart(harness.ClusterTest):
         with harness.Timed() as t:
             self.assert_sql_fails([BUSY], lambda: c.sql("INSERT INTO t VALUES (2)"))
         suite.assert_deadline(t.seconds, 2.5 * harness.SLOWNESS)
+        c.sql("PRAGMA flotilla_read=local")
         self.assertEqual(c.one("SELECT count(*) FROM t"), 1)
-        fresh = self.client(2, timeout=0.3)  # opened while nobody is there
-        self.assertEqual(fresh.one("SELECT count(*) FROM t"), 1)
-        self.assert_sql_fails([BUSY], lambda: fresh.sql("DELETE FROM t"))
+        new = self.client(2, timeout=0.3, read="local")  # opened while nobody is there
+        self.assertEqual(new.one("SELECT count(*) FROM t"), 1)
+        self.assert_sql_fails([BUSY], lambda: new.sql("DELETE FROM t"))
 
     def test_all_nodes_killed_at_once_come_back_with_everything(self):
         c = self.client(1)

@@ -360,6 +360,8 @@ class SymmetricCut(PartitionTest):
         self.wait_alone(node)
         c = self.client(node, timeout=0.5)
         self.refuse(c, f"minority {node.id}", 0.5)
+        self.assert_sql_fails([LOCKED], lambda: c.one("SELECT count(*) FROM t"))
+        c.sql("PRAGMA flotilla_read=local")
         self.assertEqual(c.one("SELECT count(*) FROM t"), rows)
         with Timed() as t:
             self.assertEqual(c.one("SELECT flotilla_wait(?, 300)", self.txid), 0)

@@ -6,13 +6,12 @@ import os
 import signal
 import sqlite3
 import statistics
-import struct
 import subprocess
 import time
 
 import harness
 import suite
-from distant import DistantTest
+from distant import DistantTest, has_read_lease
 from harness import Timed, wait_for
 
 INSERT, COUNT = "INSERT INTO t VALUES (1)", "SELECT count(*) FROM t"
@@ -42,18 +41,13 @@ print(stale)
 """
 
 
-def has_lease(node):
-    until, = struct.unpack_from("=q", (node.dir / "flotilla.id.reads").read_bytes(), 8)
-    return until > time.clock_gettime(time.CLOCK_BOOTTIME) * 1000
-
-
 class LeaseTest(DistantTest):
 
     def read_steadily(self, *nodes):
         readers = [self.client(node) for node in nodes]
         for reader in readers:
             reader.send("read_loop", "main", COUNT, 10)
-        wait_for("leases", lambda: all(has_lease(self.cluster[node]) for node in nodes), 30)
+        wait_for("leases", lambda: all(has_read_lease(self.cluster[node]) for node in nodes), 30)
         return readers
 
     def stop_reading(self, readers):
@@ -276,7 +270,7 @@ class TestCosts(LeaseTest):
         self.stop_reading([reader])
         if suite.JUDGES_TIME:
             self.assertEqual(reader.one("SELECT connected FROM flotilla_client"), 0)
-        wait_for("the lease to end", lambda: not has_lease(self.cluster[2]))
+        wait_for("the lease to end", lambda: not has_read_lease(self.cluster[2]))
 
     def test_a_writer_is_no_reader(self):
         writer = self.client(2)
@@ -309,7 +303,7 @@ class TestCosts(LeaseTest):
         self.assert_one_delay()
         self.assert_sees_each(self.client(1), self.client(3), times=1)
         self.proxy.command("heal")
-        wait_for("a lease", lambda: has_lease(self.cluster[3]), 30)
+        wait_for("a lease", lambda: has_read_lease(self.cluster[3]), 30)
         self.stop_reading(readers)
 
 

@@ -475,7 +475,7 @@ class TestNamesOfTheRelease(unittest.TestCase):
             "SELECT name, narg, flags FROM pragma_function_list WHERE name GLOB 'flotilla*'",
             "SELECT m.name, c.cid, c.name, c.type FROM pragma_module_list m, pragma_table_info(m.name) c "
             "WHERE m.name GLOB 'flotilla*'",
-            *(f"PRAGMA flotilla_{o}" for o in ("read", "commit_timeout", "buffer_timeout", "buffer_size"))])
+            *(f"PRAGMA flotilla_{o}" for o in ("commit_timeout", "buffer_timeout", "buffer_size"))])
 
     def test_settings_and_their_defaults(self):
         def ask(_, flags):

@@ -131,7 +131,7 @@ class TestWrongGuess(ReserveTest):
     def test_a_daemon_that_hangs(self):
         node = self.cluster.followers()[0]
         for first in [], INCREMENT:
-            client = self.taught(node, timeout=30)
+            client = self.taught(node, timeout=30, read="local")
             run(client, first)
             node.kill(signal.SIGSTOP)
             suite.assert_deadline(client.call("how_long", "main", LOOK), 1.5, "a read")
@@ -208,7 +208,7 @@ class TestWrongGuess(ReserveTest):
     def test_without_a_majority_and_without_the_daemon(self):
         for node, dead in (1, (2, 3)), (2, (1, 3)), (3, (1, 2, 3)):
             self.cluster.make_lead(self.cluster[1])
-            client = self.taught(node, timeout=30)
+            client = self.taught(node, timeout=30, read="local")
             for n in dead:
                 self.cluster[n].kill()
             time.sleep(1)  # the leader's mandate ends

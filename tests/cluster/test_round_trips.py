@@ -10,7 +10,7 @@ from unittest import mock
 
 import releases
 import suite
-from distant import DistantTest, counter
+from distant import DistantTest, counter, has_read_lease
 from harness import wait_for
 from test_kv import Connection
 
@@ -21,7 +21,8 @@ FULL = 13
 class RoundTripTest(DistantTest):
 
     def renewing(self, node=2):
-        """A client whose last commit has renewed its node's lease."""
+        """A client whose last commit has renewed its node's lease, and waits for no reader."""
+        wait_for("the end of the reads", lambda: not any(map(has_read_lease, self.cluster)))
         client, before = self.client(node), counter(self.cluster[node], "lease_renewals")
         wait_for("a renewal", lambda: client.sql(INSERT) or
                  counter(self.cluster[node], "lease_renewals") > before)
