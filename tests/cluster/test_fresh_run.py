@@ -104,9 +104,13 @@ class TestFresh(Programs, faultproxy.PartitionTest):
             self.assertEqual(reader.stderr(), "")
 
     def test_a_thread_that_waits_for_a_read_does_not_keep_another_from_unlocking(self):
-        """The lease does not cover a database while it takes a transaction of several entries."""
-        p = self.program(1, STATIC, timeout_ms=30000)
-        p.send(".repeat 3 2 REPLACE INTO t(rowid, n) VALUES (1, randomblob(1500000))")
+        """Without the file that shows the lease, every read is confirmed."""
+        page = self.cluster[2].dir / "flotilla.id.reads"
+        page.rename(page.with_suffix(".away"))
+        self.addCleanup(page.with_suffix(".away").rename, page)
+        p = self.program(2, STATIC, timeout_ms=30000)
+        p.do(".pause 1")
+        p.send(f".repeat 2 2 {INSERT}")
         p.repeated()
         self.assertEqual(p.stderr(), "")
 

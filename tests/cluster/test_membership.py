@@ -112,7 +112,10 @@ class TestComingAndGoing(MembershipTest):
         wait_for("another node to know it",
                  lambda: self.roles(self.cluster[2])[4] == "stand-by")
         self.assert_equal_on(self.everybody())
-        c.sql("INSERT INTO t(v) VALUES ('with four')")
+        reader = self.client(new)
+        for n in range(1, 31):
+            c.sql("INSERT INTO t(v) VALUES ('with four')")
+            self.assertEqual(reader.one("SELECT count(*) FROM t WHERE v = 'with four'"), n)
         self.assert_equal_on(self.everybody())
 
         # One voter and one stand-by are no majority of three voters.
