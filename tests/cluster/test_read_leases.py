@@ -277,7 +277,7 @@ class TestCosts(LeaseTest):
         writer.sql(INSERT)
         wait_for("the leases to end", lambda: not writer.call("transactions", "main", [
             INSERT, "BEGIN", INSERT, "COMMIT", "BEGIN IMMEDIATE", COUNT, "COMMIT"], 1)
-            and not any(map(has_lease, self.cluster)))
+            and not any(map(has_read_lease, self.cluster)))
 
     def test_a_commit_takes_one_round_trip_on_the_leader_and_two_on_a_follower(self):
         readers = self.read_steadily(1, 2, 3)
