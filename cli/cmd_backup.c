@@ -125,9 +125,8 @@ static char *replica_here(const char *home, json_t *status, const char *db)
 }
 
 /* The lists may be behind, so a node is asked even for a database that none of them has. */
-static int choose_node(struct copy *c, const struct nodes *n, const struct args *a)
+static int choose_node(struct copy *c, const struct nodes *n, const struct args *a, const char *listed)
 {
-    const char *listed = databases_find(n->f, n->t.n, c->db) != NULL ? c->db : NULL;
     unsigned long long furthest = 0;
     unsigned at = 0;
     int best = 0;
@@ -205,7 +204,7 @@ static int copy_one(const struct nodes *n, const struct args *a, unsigned stall_
     c.db = format("%s", name != NULL ? name : a->words[0]);
     c.may_be_gone = name == NULL;
     rc = backup_copy_check_free(&c, a->force);
-    rc = rc != CLI_OK ? rc : choose_node(&c, n, a);
+    rc = rc != CLI_OK ? rc : choose_node(&c, n, a, name);
     rc = rc != CLI_OK ? rc : backup_copy(&c, a);
     if (c.is_gone) {
         rc = nobody(n, c.db, a);
@@ -281,7 +280,7 @@ static int copy_member(const struct nodes *n, const struct args *a, unsigned sta
         complain("%s: cannot make its folder: %s", path, strerror(errno));
         rc = CLI_REFUSED;
     }
-    rc = rc != CLI_OK ? rc : choose_node(&c, n, a);
+    rc = rc != CLI_OK ? rc : choose_node(&c, n, a, name);
     rc = rc != CLI_OK ? rc : backup_copy(&c, &own);
     if (rc == CLI_OK) {
         note_copy(all, &c);
