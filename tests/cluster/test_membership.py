@@ -146,31 +146,6 @@ class TestComingAndGoing(MembershipTest):
                  lambda: 4 not in self.roles(self.cluster[1]))
         self.cluster.assert_same_bytes(self, self.database)
 
-    def test_a_node_that_was_away_accepts_a_new_member_and_no_removed_one(self):
-        leader = self.cluster.leader()
-        self.fill(leader)
-        old, away = self.cluster.followers()
-        away.kill()
-        new = self.new_node(4)
-        self.member("add", f"4=127.0.0.1:{new.port}")
-        old.kill()
-        self.member("remove", str(old.id))
-        self.client(new).sql("INSERT INTO t(v) VALUES ('missed')")
-        leader.kill()
-        away.start()
-        self.client(away, timeout=10).sql("INSERT INTO t(v) VALUES ('back')")
-        self.assert_equal_on([away, new])
-
-        # Without a leader it listens to records again, but that of the removed node is outdated.
-        wait_for("the removal to be stored", lambda: f" 1 127.0.0.1:{old.port}" in (away.dir / "peers").read_text())
-        new.kill()
-        away.kill()
-        away.start(wait=False)
-        wait_for("its daemon", lambda: away.http("/livez")[0] == 200)
-        old.start(wait=False)
-        wait_for("the removed node to be refused", lambda: "refuse this directory" in old.http("/readyz")[1])
-        self.assertNotIn("member replace", old.http("/readyz")[1])
-
     def test_leader_is_removed(self):
         """Removing the leader hands leadership over first; nothing is lost."""
         self.fill()
@@ -243,6 +218,35 @@ class TestComingAndGoing(MembershipTest):
         leader.start()
         self.assert_equal_on(self.everybody())
         wait_for("it to know that it has a vote", lambda: self.roles(new)[4] == "voter")
+
+
+class TestAway(MembershipTest):
+    env = harness.PATIENT  # the leader has no majority until it gets the order to remove
+
+    def test_a_node_that_was_away_accepts_a_new_member_and_no_removed_one(self):
+        leader = self.cluster.leader()
+        self.fill(leader)
+        old, away = self.cluster.followers()
+        away.kill()
+        new = self.new_node(4)
+        self.member("add", f"4=127.0.0.1:{new.port}")
+        old.kill()
+        self.member("remove", str(old.id))
+        self.client(new).sql("INSERT INTO t(v) VALUES ('missed')")
+        leader.kill()
+        away.start()
+        self.client(away, timeout=10).sql("INSERT INTO t(v) VALUES ('back')")
+        self.assert_equal_on([away, new])
+
+        # Without a leader it listens to records again, but that of the removed node is outdated.
+        wait_for("the removal to be stored", lambda: f" 1 127.0.0.1:{old.port}" in (away.dir / "peers").read_text())
+        new.kill()
+        away.kill()
+        away.start(wait=False)
+        wait_for("its daemon", lambda: away.http("/livez")[0] == 200)
+        old.start(wait=False)
+        wait_for("the removed node to be refused", lambda: "refuse this directory" in old.http("/readyz")[1])
+        self.assertNotIn("member replace", old.http("/readyz")[1])
 
 
 class TestCompaction(MembershipTest):
