@@ -10,6 +10,7 @@
 #include "daemon/members/voters.h"
 
 #define LAG_MS 100 /* and two round trips to a majority */
+#define DELAY_MS 1000 /* to notice that a holder lags, and for the rest of its lease */
 #define BAR_LEAST_MS 1000
 #define BAR_MOST_MS 16000
 
@@ -119,6 +120,22 @@ static struct reader *reader_of(struct leader *l, uint32_t id)
     return unused;
 }
 
+/* How far a holder may be behind. Not by the longest round trip, or one distant reader could slow down every commit. */
+static uint64_t allowed_lag_ms(const struct node *n)
+{
+    double least = voters_majority(n) > 1 ? n->settings.election_ms : 0;
+
+    for (const struct peer *p = n->peers->list; p < n->peers->list + n->peers->n; p++) {
+        unsigned within = 1;
+
+        for (const struct peer *o = n->peers->list; o < n->peers->list + n->peers->n; o++) {
+            within += o->latency_ms >= 0 && o->latency_ms <= p->latency_ms && voters_role(n, o->id) == RAFT_VOTER;
+        }
+        least = within >= voters_majority(n) && p->latency_ms >= 0 && p->latency_ms < least ? p->latency_ms : least;
+    }
+    return LAG_MS + (uint64_t)(2 * least);
+}
+
 /* A node that lags again soon after it was let in waits twice as long. */
 static void bar_if_lagging(struct leader *l, struct reader *r)
 {
@@ -156,6 +173,22 @@ static bool all_writers_wait(const struct peers *p)
     return true;
 }
 
+/* A lag is noticed after two samples. On a slow network, a lease must still be long enough to be renewed in time. */
+static uint64_t longest_lease_ms(const struct node *n)
+{
+    uint64_t notice_ms = 2 * allowed_lag_ms(n);
+
+    return notice_ms < DELAY_MS / 2 ? DELAY_MS - notice_ms : notice_ms;
+}
+
+/* Such a node would lag, but only a writer that waits for it would reveal that. */
+static bool is_too_far(struct node *n, uint32_t id)
+{
+    const struct peer *p = peers_find(n->peers, id);
+
+    return p != NULL && p->latency_ms > (double)allowed_lag_ms(n);
+}
+
 /* The time is taken anew, because the loop's may be older than the request. */
 static void grant(struct leader *l, struct reader *r, const struct wire_msg *asked)
 {
@@ -165,8 +198,10 @@ static void grant(struct leader *l, struct reader *r, const struct wire_msg *ask
     mandate_tick(l);
     until = mandate_until(l);
     now = node_now_ms() + 1;
+    until = until < now + longest_lease_ms(l->node) ? until : now + longest_lease_ms(l->node);
     if (r->until <= now) {
         bar_if_lagging(l, r);
+        until = is_too_far(l->node, r->id) ? now : until;
     }
     if (now > r->barred_until && until > now && is_member(l->node, r->id) && all_writers_wait(l->node->peers)) {
         r->until = until > r->until ? until : r->until;
@@ -196,22 +231,6 @@ void readers_handle(struct leader *l, uint32_t from, const struct wire_msg *m)
     }
 }
 
-/* Not the longest round trip, or one distant reader could slow down every commit. */
-static double majority_trip_ms(const struct node *n)
-{
-    double least = voters_majority(n) > 1 ? n->settings.election_ms : 0;
-
-    for (const struct peer *p = n->peers->list; p < n->peers->list + n->peers->n; p++) {
-        unsigned within = 1;
-
-        for (const struct peer *o = n->peers->list; o < n->peers->list + n->peers->n; o++) {
-            within += o->latency_ms >= 0 && o->latency_ms <= p->latency_ms && voters_role(n, o->id) == RAFT_VOTER;
-        }
-        least = within >= voters_majority(n) && p->latency_ms >= 0 && p->latency_ms < least ? p->latency_ms : least;
-    }
-    return least;
-}
-
 /* Holders are judged a tick after the sample, because their reports may be unread if this process has stood still. */
 void readers_tick(struct leader *l)
 {
@@ -222,7 +241,7 @@ void readers_tick(struct leader *l)
             bar_if_lagging(l, r);
         }
     }
-    if ((double)(leader_clock(l) - all->sampled_at) >= LAG_MS + 2 * majority_trip_ms(l->node)) {
+    if (leader_clock(l) - all->sampled_at >= allowed_lag_ms(l->node)) {
         all->overdue = all->sampled;
         all->sampled = raft_commit_index(&l->node->raft);
         all->sampled_at = leader_clock(l);
