@@ -136,11 +136,10 @@ static bool is_known(struct replicated *r)
 
 bool create_was_known(const struct replicated *r)
 {
-    char *pos = sqlite3_mprintf("%s-pos", r->path);
-    bool was_known = pos == NULL || posfile_look(pos) == POSFILE_CLUSTER;
+    char pos[DB_PATH_BYTES];
 
-    sqlite3_free(pos);
-    return was_known;
+    db_path(pos, r->dir, r->db, "-pos");
+    return posfile_look(pos) == POSFILE_CLUSTER;
 }
 
 /* After a power loss a new replica may have no position, but it has synced which CREATE it is from. */
@@ -169,11 +168,10 @@ static void make_file(const struct replicated *r)
 
 static bool folder_exists(const struct replicated *r)
 {
-    char *folder = sqlite3_mprintf("%.*s/", (int)(strrchr(r->path, '/') - r->path), r->path);
-    bool is_there = folder == NULL || exists(folder);
+    char folder[DB_PATH_BYTES];
 
-    sqlite3_free(folder);
-    return is_there;
+    snprintf(folder, sizeof folder, "%.*s/", (int)(strrchr(r->path, '/') - r->path), r->path);
+    return exists(folder);
 }
 
 /* SQLite makes none, and programs count on being told. */
