@@ -77,10 +77,13 @@ static void finished(struct worker *w)
              (unsigned long long)(uv_now(n->loop) - n->started_at));
 }
 
+/* libraft has freed the configurations, but left their pointers. Jobs that end later still look at them. */
 static void raft_closed(struct raft *r)
 {
     struct node *n = r->data;
 
+    raft_configuration_init(&r->configuration);
+    raft_configuration_init(&r->configuration_committed);
     n->raft_closed = true;
 }
 
