@@ -181,12 +181,12 @@ static uint64_t longest_lease_ms(const struct node *n)
     return notice_ms < DELAY_MS / 2 ? DELAY_MS - notice_ms : notice_ms;
 }
 
-/* Such a node would lag, but only a writer that waits for it would reveal that. */
-static bool is_too_far(struct node *n, uint32_t id)
+/* A distant node lags whenever there are commits, and the samples would reveal that only after a writer has waited. */
+static bool is_about_to_lag(struct node *n, const struct reader *r)
 {
-    const struct peer *p = peers_find(n->peers, id);
+    const struct peer *p = peers_find(n->peers, r->id);
 
-    return p != NULL && p->latency_ms > (double)allowed_lag_ms(n);
+    return p != NULL && p->latency_ms > (double)allowed_lag_ms(n) && r->reached < raft_commit_index(&n->raft);
 }
 
 /* The time is taken anew, because the loop's may be older than the request. */
@@ -201,7 +201,7 @@ static void grant(struct leader *l, struct reader *r, const struct wire_msg *ask
     until = until < now + longest_lease_ms(l->node) ? until : now + longest_lease_ms(l->node);
     if (r->until <= now) {
         bar_if_lagging(l, r);
-        until = is_too_far(l->node, r->id) ? now : until;
+        until = is_about_to_lag(l->node, r) ? now : until;
     }
     if (now > r->barred_until && until > now && is_member(l->node, r->id) && all_writers_wait(l->node->peers)) {
         r->until = until > r->until ? until : r->until;
