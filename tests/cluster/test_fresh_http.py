@@ -133,6 +133,10 @@ class TestWithMajority(FreshTest):
         self.ok(self.sql(2, READ))
         wait_for("a reader's lease", lambda: self.has_lease(2))
 
+
+class TestElection(FreshTest):
+    env = {}  # a read waits 5 s, and an election with a timeout of 2 s can take longer
+
     def test_an_election_fails_no_read(self):
         self.ok(self.sql(1, "INSERT INTO t VALUES (1)"))
         self.cluster[1].kill()

@@ -168,14 +168,6 @@ class TestFresh(LeaseTest):
         guest.sql("COMMIT")
         self.revive()
 
-    def test_restarts_and_a_change_of_leader_fail_no_read(self):
-        readers = self.read_steadily(1, 2, 3)
-        for node, how in (2, signal.SIGKILL), (3, signal.SIGTERM), (1, signal.SIGKILL):
-            self.cluster[node].kill(how)
-            self.assert_sees_each(self.client(node % 3 + 1), self.client(node), times=1)
-            self.cluster[node].start()
-        self.stop_reading(readers)
-
     def test_a_replica_that_a_stopped_writer_blocks_makes_its_readers_wait(self):
         reader, stopped = self.client(3, timeout=0.5), self.client(3)
         reader.sql(COUNT)
@@ -251,6 +243,19 @@ class TestCutOff(LeaseTest):
         self.proxy.command("heal")
         self.cluster.wait_healthy()
         set_level("fresh")
+
+
+@suite.no_waiting
+class TestElection(LeaseTest):
+    env = {}  # a read waits 5 s, and an election with a timeout of 2 s can take longer
+
+    def test_restarts_and_a_change_of_leader_fail_no_read(self):
+        readers = self.read_steadily(1, 2, 3)
+        for node, how in (2, signal.SIGKILL), (3, signal.SIGTERM), (1, signal.SIGKILL):
+            self.cluster[node].kill(how)
+            self.assert_sees_each(self.client(node % 3 + 1), self.client(node), times=1)
+            self.cluster[node].start()
+        self.stop_reading(readers)
 
 
 @suite.alone
