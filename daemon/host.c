@@ -77,7 +77,7 @@ static void finished(struct worker *w)
              (unsigned long long)(uv_now(n->loop) - n->started_at));
 }
 
-/* libraft has freed the configurations, but left their pointers. Jobs that end later still look at them. */
+/* libraft has freed its lists of members, but left the pointers. A background job that ends later reads those lists. */
 static void raft_closed(struct raft *r)
 {
     struct node *n = r->data;

@@ -181,7 +181,7 @@ static uint64_t longest_lease_ms(const struct node *n)
     return notice_ms < DELAY_MS / 2 ? DELAY_MS - notice_ms : notice_ms;
 }
 
-/* A distant node lags whenever there are commits, and the samples would reveal that only after a writer has waited. */
+/* A distant node lags after every commit. readers_tick would notice the lag only after a writer has waited. */
 static bool is_about_to_lag(struct node *n, const struct reader *r)
 {
     const struct peer *p = peers_find(n->peers, r->id);

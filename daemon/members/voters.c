@@ -21,7 +21,7 @@ uint32_t voters_format(const struct node *n)
 {
     const struct raft_configuration *c = &n->raft.configuration;
     uint32_t known = n->log_format > ENTRY_FORMAT_FLOOR ? n->log_format : ENTRY_FORMAT_FLOOR;
-    uint32_t least = n->raft_closed ? known : ENTRY_FORMAT;
+    uint32_t least = n->raft_closed ? known : ENTRY_FORMAT; /* a closed raft lists no members */
 
     for (unsigned i = 0; n->raft_started && i < c->n; i++) {
         const struct peer *p;
