@@ -110,9 +110,12 @@ static bool is_mere_copy(const char *dir)
 /* By the daemon, or in its place; by whichever there is in the end. */
 static int confirm(struct replicated *r, bool by_lease, int64_t deadline, wire_str why)
 {
-    for (;;) {
-        int rc = ask_daemon(r, by_lease, deadline, why);
+    for (bool was_refused = false;;) {
+        /* A try with little time left would time out, and replace the daemon's reason with a missing majority. */
+        bool keeps_reason = was_refused && deadline - uptime_ms() < SHORT_TIMEOUT_MS;
+        int rc = ask_daemon(r, by_lease, deadline, keeps_reason ? (wire_str){""} : why);
 
+        was_refused = rc == FLO_SHUTDOWN;
         if (rc != FLO_IO && rc != FLO_SHUTDOWN) {
             return rc;
         }

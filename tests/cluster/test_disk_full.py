@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Disk full: writes fail with SQLITE_FULL, reads go on, nothing acknowledged is
+"""Disk full: writes fail with SQLITE_FULL, local reads go on, nothing acknowledged is
 lost, and service returns by itself when there is room.
 
 The nodes live in a tmpfs of their own, so this needs the right to mount; whoever
@@ -110,9 +110,13 @@ class TestDiskFull(FullDisk):
         for c in clients:
             e = wait_for("SQLITE_FULL", lambda c=c: refused(c), 25)
             self.assertIn("full", e.message)
-        for c in clients:  # one that is very short of space lags behind
-            self.assertIn(c.one("SELECT count(*) FROM t"),
-                          range(30, acknowledged + len(unknown) + 1))
+        for node, c in zip(self.cluster, clients):
+            most = acknowledged + len(unknown)
+            self.assertIn(self.client(node, read="local").one("SELECT count(*) FROM t"), range(30, most + 1))
+            try:
+                self.assertIn(c.one("SELECT count(*) FROM t"), range(acknowledged, most + 1))
+            except harness.SqlError as e:  # a node that is very short of space lags behind
+                self.assertIn("a fresh read could not be confirmed", e.message)
         self.filler().unlink()
         for i, c in enumerate(clients):
             wait_for("writes to be taken again",
@@ -317,6 +321,22 @@ class TestTwoDisks(harness.ClusterTest):
         (self.mounts[0] / "filler").unlink()
         self.cluster.wait_converged(self.database)
         self.cluster.assert_same_bytes(self, self.database)
+
+    def test_a_node_without_room_refuses_reads_once_it_lacks_a_commit(self):
+        home, lead = self.cluster[1], self.cluster[2]
+        writer, reader = self.client(lead), self.client(home, timeout=2.0)
+        writer.sql("CREATE TABLE t(n)")
+        self.cluster.wait_converged(self.database)
+        self.lead(lead)
+        fill(self.mounts[0], 2 * MB)
+        wait_for("the node to notice", lambda: self.is_tight(home))
+        writer.sql("INSERT INTO t VALUES (1)")
+        with self.assertRaisesRegex(harness.SqlError, "no room"):
+            reader.sql("SELECT count(*) FROM t")
+        self.assertEqual(self.client(home, read="local").one("SELECT count(*) FROM t"), 0)
+        (self.mounts[0] / "filler").unlink()
+        self.cluster.wait_converged(self.database)
+        self.assertEqual(reader.one("SELECT count(*) FROM t"), 1)
 
     @suite.alone
     def test_writes_are_refused_at_once_on_all_nodes_and_taken_again_with_room(self):
