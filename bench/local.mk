@@ -81,4 +81,5 @@ endif
 EXTRA_DIST += bench/README.md bench/encryption bench/history bench/http bench/many bench/programs \
     bench/neighbours bench/requests bench/restore bench/run bench/waits bench/zero-downtime bench/peers/run \
     bench/changes bench/network bench/workloads/schema.py bench/workloads/workloads.py \
+    bench/width/cases.py bench/width/clients.py bench/width/run bench/width/stage.py \
     $(BENCH_PEERS) $(BENCH_LARGE)
