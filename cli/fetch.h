@@ -35,6 +35,8 @@ struct fetch
     struct curl_slist *headers; /* owned; see fetch_add_header */
     bool verbatim;   /* the answer is data, to be had as it is: see json */
     bool unverified; /* TLS with any server, and no token: the caller checks the answer itself */
+    unsigned keep_ms; /* for a request that runs alone, on the main thread: it takes over the connection of
+                         the last such one, if that has been idle for at most so long. Nothing is sent twice */
     uint64_t slow_ms; /* at this now_ms(), say that there is no answer yet; 0: never, or done */
     long code;       /* HTTP status; 0: no answer, see error */
     bool timed_out;

@@ -4,7 +4,7 @@ noinst_LIBRARIES += core/libcore.a
 core_libcore_a_SOURCES = $(core_sources) $(core_program_sources)
 # Not for the extension, which lives in other people's processes.
 core_program_sources = core/child.c core/child.h core/mem.c core/mem.h core/sibling.c core/sibling.h \
-    core/setting_file.c core/setting_file.h core/textfile.c core/textfile.h
+    core/json_text.c core/json_text.h core/setting_file.c core/setting_file.h core/textfile.c core/textfile.h
 core_sources = \
     core/address.c core/address.h \
     core/buf.c core/buf.h \

@@ -12,6 +12,9 @@
 #define SLOW_MS 2000
 #define RETRIES 10 /* with their pauses, they end before a stream expires */
 #define RETRY_PAUSE_MS 250
+/* Only a new connection proves that a node which has gone did not get the request. */
+#define KEEP_WRITE_MS 5
+#define KEEP_READ_MS 100
 #define UNKNOWN "the outcome is unknown, and it may still be written: repeat it only with a unique key"
 
 /* One request on its way from node to node. */
@@ -137,6 +140,7 @@ static bool ask_one(struct sql *s, struct asking *a, int *rc)
     f.post = f.verbatim = true;
     f.data = a->body;
     f.slow_ms = a->slow_ms;
+    f.keep_ms = a->reads ? KEEP_READ_MS : KEEP_WRITE_MS;
     if (!fetch_all_unless(&f, 1, a->r->unasked ? UNASKED_MS : s->timeout_s * 1000L + ANSWER_MS,
                           a->r->unasked ? -1 : s->interrupt)) {
         *rc = interrupted(a);

@@ -8,6 +8,7 @@
 
 #define REQUEST_BYTES ((4u << 20) - 1024) /* for its steps */
 #define REQUEST_STEPS 50000               /* whose results fit into one answer */
+#define QUERIES_BYTES (32u << 10)         /* those that a node leaves for later are sent again */
 #define PIECE_BYTES (512u << 10)          /* JSON makes at most six bytes of each */
 #define STEP_BYTES 24                     /* of JSON around a piece */
 
@@ -25,6 +26,7 @@ struct sending
     size_t n;
     size_t done;   /* steps whose results are complete */
     bool has_more; /* the next one has begun to send rows */
+    bool is_singly; /* a request of several queries has failed as a whole; this tells which one did */
     json_t *row;   /* a long one, as far as it has come; or NULL */
     struct buf digits; /* of its next value */
     struct sql_printing printing;
@@ -56,7 +58,7 @@ static json_t *text_of(const char *text, size_t n, size_t *bytes)
         return v;
     }
     *bytes = n + strlen("\"\",");
-    for (size_t i = 0; i < n; i++) {
+    for (size_t i = 0; (i += json_text_plain(text + i, n - i)) < n; i++) {
         *bytes += text[i] == '"' || text[i] == '\\' || text[i] == '\n' ? 1 : (uint8_t)text[i] < ' ' ? 5 : 0;
     }
     return v;
@@ -80,7 +82,7 @@ void sql_batch_add(struct sql_batch *b, const char *statement, unsigned long lon
 
 bool sql_batch_is_full(const struct sql_batch *b)
 {
-    return b->bytes >= REQUEST_BYTES || b->steps.len / sizeof(struct step) >= REQUEST_STEPS;
+    return b->bytes >= (b->has_queries ? QUERIES_BYTES : REQUEST_BYTES) || b->steps.len / sizeof(struct step) >= REQUEST_STEPS;
 }
 
 void sql_batch_clear(struct sql_batch *b)
@@ -92,7 +94,7 @@ void sql_batch_clear(struct sql_batch *b)
     }
     buf_close(&b->steps);
     b->bytes = 0;
-    b->may_commit = b->has_dump = false;
+    b->may_commit = b->has_dump = b->has_queries = false;
 }
 
 /* ---- Results --------------------------------------------------------------------------------- */
@@ -196,7 +198,7 @@ static int send_next(struct sql *s, struct sending *g)
     struct sql_request r = {0};
     int rc, printed;
 
-    while (!g->has_more && last + 1 < g->n && (bytes += g->steps[last + 1].bytes) <= REQUEST_BYTES) {
+    while (!g->has_more && !g->is_singly && last + 1 < g->n && (bytes += g->steps[last + 1].bytes) <= REQUEST_BYTES) {
         last++;
     }
     for (size_t i = g->done + g->has_more; i <= last; i++) {
@@ -206,7 +208,11 @@ static int send_next(struct sql *s, struct sending *g)
     rc = sql_exchange(s, steps, g->done > 0 || g->has_more ? "resume" : NULL, &r);
     results = json_object_get(r.answer, "results");
     printed = take_results(s, g, results);
-    if (rc != CLI_OK) {
+    if (rc != CLI_OK && results == NULL && g->b->has_queries && last > g->done && s->connection.state == SQL_IDLE &&
+        !sql_is_interrupted(s)) {
+        g->is_singly = true;
+        rc = CLI_OK;
+    } else if (rc != CLI_OK) {
         size_t first = g->done < last ? g->done : last;
 
         complain_at(g, &r, first, results != NULL ? first : last);

@@ -46,7 +46,10 @@ enum cell_type cell_type(const char *text)
         is_same = n % 2 == 0 && strcmp(p + 2 + n, is_cast ? "' AS TEXT)" : "'") == 0;
         return !is_same ? CELL_TEXT : is_cast ? CELL_BYTES : CELL_BLOB;
     }
-    again = strpbrk(text, ".I") != nullptr ? real_text(strtod(text, nullptr)) : format("%lld", strtoll(text, nullptr, 10));
+    if (text[strspn(text, DIGITS "+-.eInf")] != '\0' || strpbrk(text, ".I") == nullptr) {
+        return strcmp(json_text_digits(strtoll(text, nullptr, 10), (char[JSON_DIGITS_BYTES]){}), text) == 0 ? CELL_NUMBER : CELL_TEXT;
+    }
+    again = real_text(strtod(text, nullptr));
     is_same = strcmp(again, text) == 0;
     free(again);
     return is_same ? CELL_NUMBER : CELL_TEXT;

@@ -4,6 +4,7 @@
  *   a terminal      a prompt (prompt.c)
  *   anything else   statements and commands from standard input, until the first that fails */
 #include <locale.h>
+#include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -83,6 +84,7 @@ static unsigned first_ready(const struct targets *t)
         bool is_ready;
 
         fetch_init(&f, t->http[i], "/readyz");
+        f.keep_ms = 1; /* for the first statement */
         (void)fetch_all_unless(&f, 1, READY_MS, -1);
         is_ready = f.code != 0 && f.code != 503;
         fetch_close(&f);
@@ -187,6 +189,8 @@ static int run_input(struct sql *s, const char *argument)
     int rc;
 
     setlocale(LC_CTYPE, "C.UTF-8"); /* what a node takes and sends, whatever the terminal is set to */
+    mallopt(M_MXFAST, 0); /* a page of rows is many small things, which are freed together and needed again at once */
+    mallopt(M_TOP_PAD, 16 << 20);
     sql_connection_init(s);
     if (argument != NULL && !sql_is_command(sql_skip(argument))) {
         rc = run_statements(s, argument);

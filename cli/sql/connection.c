@@ -52,6 +52,7 @@ static void follow(struct sql *s, const struct sql_request *r, int rc)
     if (c->baton == NULL && baton != NULL && s->moment[0] == '\0') {
         set_text(&c->counters, baton);
     }
+    c->yields = json_flag(r->answer, "yields");
     c->has_settings = c->baton != NULL && json_flag(r->answer, "settings");
     if (c->state != SQL_ROLLED_BACK) {
         c->state = json_flag(r->answer, "transaction") ? SQL_OPEN : SQL_IDLE;

@@ -121,6 +121,9 @@ static char *literal_of(json_t *v, enum encoding encoding)
     if (json_object_get(v, "text") != NULL && encoding == UTF8) {
         return text_literal(json_text(v, "text", ""), UTF8);
     }
+    if (json_is_string(v) && encoding == UTF8 && strpbrk(json_string_value(v), "\r\xef") == NULL) { /* see text_literal */
+        return sql_format("%Q", json_string_value(v));
+    }
     text = sql_value(v);
     if (!json_is_string(v) && json_object_get(v, "text") == NULL) {
         return text != NULL ? text : format("NULL");

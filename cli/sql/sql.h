@@ -20,6 +20,7 @@
 #include "cli/sql/split.h"
 #include "cli/targets.h"
 #include "core/buf.h"
+#include "core/json_text.h"
 #include "core/moment.h"
 
 #define SQL_TEXT_MAX (96u << 20) /* of a statement; a node takes no more */
@@ -56,6 +57,7 @@ struct sql_connection
     char *baton;       /* of a stream that one node keeps for us; or NULL */
     char *counters;    /* else the baton that any node takes; NULL at first */
     bool has_settings; /* the stream has temporary tables or options */
+    bool yields;       /* the node takes queries together; see daemon/sql/script.h */
     bool is_printing;  /* more rows may be waiting on the node */
     bool is_in_doubt;  /* the last request may have committed, even if the state is SQL_ROLLED_BACK */
     uint64_t answered_ms;
@@ -151,6 +153,7 @@ struct sql_batch
     sql_reader *read; /* NULL: results are printed */
     void *data;
     bool may_commit, has_dump;
+    bool has_queries;  /* only those, outside a transaction */
     long long changes; /* rows that the last statement has changed; -1: it only read */
     size_t bytes;
     struct buf steps; /* batch.c's */

@@ -8,7 +8,10 @@
 #include <jansson.h>
 #include <stddef.h>
 
+#include "core/json_text.h"
+
 #define VFS_NAME "flotilla-limits"
+#define BLOCK_WORDS 16000
 #define MIB(n) ((sqlite3_int64)(n) << 20)
 
 static struct sql_limits limits;
@@ -114,32 +117,52 @@ static void register_vfs(void)
 
 /* ---- Memory -------------------------------------------------------------- */
 
-/* A parsed body consists of thousands of small things that all end together. The first MiB of them
- * lies here, which is much faster than a heap. */
-static alignas(max_align_t) char scratch[1u << 20];
-static size_t scratch_used;
+/* A parsed body consists of thousands of small things that all end together. They lie side by side in
+ * blocks, which is much faster than a heap. A word before each thing says whether it is on the heap. */
+static struct block
+{
+    struct block *before;
+    size_t used;
+    uint64_t words[BLOCK_WORDS];
+} first_block, *block = &first_block;
 static bool is_parsing;
 
 /* A body of 4 MiB can take fifty times as much once it is parsed. */
 static void *json_allocate(size_t n)
 {
-    size_t room = (n + alignof(max_align_t) - 1) / alignof(max_align_t) * alignof(max_align_t);
-    void *p;
+    size_t words = 2 + n / sizeof(uint64_t);
+    bool is_on_heap = !is_parsing || words > BLOCK_WORDS / 32;
+    struct block *next;
+    uint64_t *p;
 
-    if (is_parsing && n > 0 && room <= sizeof scratch - scratch_used) {
-        scratch_used += room;
-        return scratch + scratch_used - room;
+    if (!is_on_heap && block->used + words > BLOCK_WORDS && (next = sqlite3_malloc64(sizeof *next)) != nullptr) {
+        next->before = block;
+        next->used = 0;
+        block = next;
     }
-    p = sqlite3_malloc64(n);
+    is_on_heap = is_on_heap || block->used + words > BLOCK_WORDS;
+    p = is_on_heap ? sqlite3_malloc64(words * sizeof *p) : block->words + block->used;
     json_refused = json_refused || p == NULL;
+    if (p != nullptr) {
+        block->used += is_on_heap ? 0 : words;
+        *p++ = is_on_heap;
+    }
     return p;
 }
 
 static void json_free(void *p)
 {
-    if ((uintptr_t)p - (uintptr_t)scratch >= sizeof scratch) {
-        sqlite3_free(p);
+    if (p != nullptr && ((uint64_t *)p)[-1] != 0) {
+        sqlite3_free((uint64_t *)p - 1);
     }
+}
+
+void sql_limits_end_parsed(void)
+{
+    for (struct block *before; (before = block->before) != nullptr; block = before) {
+        sqlite3_free(block);
+    }
+    block->used = 0;
 }
 
 void sql_limits_count_json(void)
@@ -151,9 +174,8 @@ json_t *sql_limits_parse(struct wire_blob text, size_t flags, json_error_t *erro
 {
     json_t *v;
 
-    scratch_used = 0;
     is_parsing = true;
-    v = json_loadb((const char *)text.data, text.len, flags, error);
+    v = json_text_read((const char *)text.data, text.len, flags, error);
     is_parsing = false;
     return v;
 }

@@ -17,8 +17,9 @@
 /* Once, before anything in the process uses JSON: count its memory with SQLite's. */
 void sql_limits_count_json(void);
 
-/* As json_loadb. No part of the result may be kept until the next call. */
+/* As json_loadb. No part of the result may be kept beyond sql_limits_end_parsed. */
 json_t *sql_limits_parse(struct wire_blob text, size_t flags, json_error_t *error);
+void sql_limits_end_parsed(void);
 
 /* A request begins. */
 void sql_limits_set(const struct sql_limits *limits);

@@ -13,6 +13,8 @@
 
 #define FULL_BYTES (3u << 20) /* one more row or part still fits into SQL_RESULT_MAX */
 #define END_BYTES 2048        /* for the members after the results */
+#define YIELD_MS 20
+#define YIELD_BYTES (64u << 10)
 
 struct script
 {
@@ -121,6 +123,13 @@ static int put_error(struct sql_slot *k, int rc)
     return SQLITE_OK;
 }
 
+/* Statements outside a transaction must fare as if each had its own request: with its whole time, and its rows shown soon. */
+static bool yields(const struct sql_slot *k)
+{
+    return !k->stream.in_transaction &&
+           (k->body.len >= YIELD_BYTES || k->run.deadline - uptime_ms() <= k->run.r->timeout_ms - YIELD_MS);
+}
+
 static int attempt(struct sql_slot *k, void *data)
 {
     const struct script *script = data;
@@ -133,7 +142,7 @@ static int attempt(struct sql_slot *k, void *data)
         rc = execute(k, &(struct sql_statement){.st = k->stream.cursor.st});
     }
     for (size_t i = 0; i < json_array_size(script->steps); i++) {
-        if (rc != SQLITE_OK || k->stream.cursor.st != NULL || k->body.len >= FULL_BYTES) {
+        if (rc != SQLITE_OK || k->stream.cursor.st != NULL || k->body.len >= FULL_BYTES || (i > 0 && yields(k))) {
             break;
         }
         mark = k->body.len;
@@ -173,7 +182,7 @@ int sql_script(struct sql_slot *k, const json_t *body, struct sql_answer *a)
         a->keep_ms = 0;
     }
     if (rc == SQLITE_OK) {
-        sql_put(k, ",\"baton\":\"");
+        sql_put(k, ",\"yields\":true,\"baton\":\"");
         sql_put(k, sql_stream_baton(k, a, baton));
         sql_put(k, k->stream.in_transaction ? "\",\"transaction\":true" : "\"");
         sql_put(k, sql_stream_has_settings(k) ? ",\"settings\":true" : "");

@@ -8,11 +8,12 @@
  *   TEXT   as in value.h
  *
  *   {"results": [RESULT, …], "error": {"code", "message"}, "commit": …,
- *    "baton": …, "transaction": true, "settings": true}
+ *    "yields": true, "baton": …, "transaction": true, "settings": true}
  *
  * Steps run in order, each with a result as in query.h, until one fails or the answer is full. An
  * error belongs to the step after the last result, and the status is still 200. Any other status
  * ends a stream that the slot had kept.
+ * "yields", which 0.5.0 lacks: outside a transaction, an answer also ends after 20 ms, so queries may be sent together.
  *
  * A result with "more": true goes on in the answer to "pending": "resume", before any new step.
  * Pieces from earlier requests need "resume", too. "hold" only keeps the stream alive, and a request

@@ -15,6 +15,7 @@
 #include "daemon/sql/slot.h"
 
 #define TICK_MS 20
+#define LINGER_MS 100 /* a script's next statement is refused, and goes elsewhere; a closed connection would leave it unknown */
 #define BODY_STEP (16u << 10) /* memory is counted once for so much of a body, whose pieces may be single bytes */
 
 unsigned sql_hang_ms = 8000;
@@ -506,6 +507,9 @@ void sql_job_free(struct sql_job *job)
     *link = job->older;
     withdraw(job);
     job->service->open -= job->submitted ? 1 : 0;
+    if (job->request.op >= SQL_QUERY && job->answer.status == 200) {
+        job->service->busy_until = uv_now(job->service->loop) + LINGER_MS;
+    }
     free((void *)(uintptr_t)job->answer.body.data);
     buf_close(&job->key);
     buf_close(&job->body);
@@ -655,7 +659,7 @@ void sql_drain(struct sql_service *service)
 
 bool sql_busy(const struct sql_service *service)
 {
-    return service != NULL && (service->open > 0 || sql_streams_any(service));
+    return service != NULL && (service->open > 0 || sql_streams_any(service) || uv_now(service->loop) < service->busy_until);
 }
 
 void sql_close(struct sql_service *service, void (*cb)(void *data), void *data)

@@ -114,7 +114,7 @@ struct sql_job
 int sql_start(struct sql_service **service, uv_loop_t *loop, const struct sql_options *o);
 
 /* Take nothing more, answer what waits, and have the worker give up what waits
- * there. sql_busy: not all replies have been sent yet. For these three, NULL is a
+ * there. sql_busy: not all replies have been sent yet, or a script may be about to go on. For these three, NULL is a
  * service with nothing to do. */
 void sql_drain(struct sql_service *service);
 bool sql_has_worker(const struct sql_service *service, uint32_t pid);

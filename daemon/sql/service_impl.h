@@ -88,7 +88,7 @@ struct sql_service
     uint64_t restarts, served, refused, unknown, failed;
 
     bool draining, closing;
-    uint64_t drain_until;
+    uint64_t drain_until, busy_until;
     uint64_t kill_at; /* closing: the worker had its time */
     void (*close_cb)(void *data);
     void *close_data;

@@ -50,6 +50,7 @@ void sql_slot_run(struct sql_slot *k, const struct sql_request *r, struct sql_an
         k->run.may_share = !r->continues;
         sql_limits_set(&r->limits);
         (r->op == SQL_QUERY ? sql_query : hrana_run)(k, a);
+        sql_limits_end_parsed();
         sql_past_check(k, a);
     }
     k->stream.is_kept = a->keep_ms != 0;

@@ -79,7 +79,9 @@ class Prompt:
 
 class Relay(http.server.BaseHTTPRequestHandler):
     """Stands before a node and keeps the requests. It refuses the next server.overloaded ones itself,
-    and sends a script twice if it has the step server.doubled."""
+    and sends a script twice if it has the step server.doubled. One with the step server.unanswered is
+    done, and then its connection is closed."""
+    protocol_version = "HTTP/1.1"
 
     def do_POST(self):
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
@@ -89,7 +91,11 @@ class Relay(http.server.BaseHTTPRequestHandler):
             return
         if self.server.doubled in body.get("script", []):
             self.forward(body)
-        self.reply(*self.forward(body))
+        answer = self.forward(body)
+        self.server.ports.append(self.client_address[1])
+        self.close_connection = self.server.unanswered in body.get("script", [])
+        if not self.close_connection:
+            self.reply(*answer)
 
     def forward(self, body):
         try:
@@ -129,7 +135,7 @@ class PromptTest(SqlTest):
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Relay)
         server.node = f"http://127.0.0.1:{self.cluster[1].http_port}"
         server.overloaded, server.code, server.bodies = 0, b"overloaded", []
-        server.doubled = None
+        server.doubled, server.unanswered, server.ports = None, None, []
         threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
         self.addCleanup(server.server_close)
         self.addCleanup(server.shutdown)
@@ -276,6 +282,25 @@ class TestInput(PromptTest):
         self.answer(pipe, f"BEGIN; {inserts(1, 1, 1)} SELECT id FROM t;\n")
         self.assertNotIn(b"rolled back", pipe.communicate(b"COMMIT;\n", LIMIT)[1])
         self.assertEqual((pipe.returncode, self.ids()), (UNKNOWN, [1]))
+
+    def test_a_write_whose_kept_connection_ends_is_unknown_and_not_repeated(self):
+        relay = self.relay()
+        relay.unanswered = "INSERT INTO t(x) VALUES (1);"
+
+        def was_on_a_kept_connection():  # a command that has paused makes a new one
+            self.run_sql("DELETE FROM t")
+            told = self.run_sql(text=f"SELECT 1;\n{relay.unanswered}\nINSERT INTO t(x) VALUES (2);", code=UNKNOWN)
+            self.assertRegex(told, "line 2: .*the outcome is unknown")
+            self.assertEqual(self.rows("SELECT x FROM t"), [(1,)])
+            return relay.ports[-1] == relay.ports[-2]
+        wait_for("a connection to be used twice", was_on_a_kept_connection)
+
+    def test_a_write_after_a_pause_has_a_new_connection(self):
+        relay, pipe = self.relay(), self.pipe()
+        self.answer(pipe, "SELECT 1;\n")
+        time.sleep(0.05)
+        self.answer(pipe, "INSERT INTO t VALUES (1, 1) RETURNING x;\n")
+        self.assertNotEqual(*relay.ports)
 
     def test_a_release_that_may_have_committed_is_not_denied(self):
         relay, p = self.relay(), self.prompt()

@@ -6,14 +6,17 @@ import contextlib
 import math
 import os
 import random
+import re
 import resource
+import signal
 import sqlite3
 import subprocess
 
 import harness
 import suite
+from harness import wait_for
 from test_prompt import LIMIT, PromptTest
-from test_sql import OK, REFUSED, USAGE
+from test_sql import OK, REFUSED, UNREACHABLE, USAGE
 
 SHELLS = ["sqlite3", *filter(None, os.environ.get("TEST_SHELLS", "").split(":"))]
 SCRIPTS = int(os.environ.get("TEST_SCRIPTS", "6"))
@@ -257,6 +260,42 @@ class TestScripts(ScriptTest):
         self.assertLess(cpu_used(40000), 20 * cpu_used(4000) + 0.3)
 
 
+class TestQueriesTogether(ScriptTest):
+    """Queries outside a transaction share requests, and fare as if they did not."""
+
+    def requests(self, relay):
+        return [body["script"] for body in relay.bodies if "script" in body]
+
+    def test_they_share_requests_but_not_with_a_write(self):
+        relay, queries = self.relay(), "".join(f"SELECT {i} + count(*) FROM t;\n" for i in range(100))
+        done = self.feed(queries + "INSERT INTO t VALUES (1, 1);\n" + queries, "-o", "list")
+        self.assertEqual(list(map(int, done.stdout.split())), [*range(100), *range(1, 101)])
+        self.assertIn(["INSERT INTO t VALUES (1, 1);"], self.requests(relay))
+        self.assertGreater(max(map(len, self.requests(relay))), 1)
+
+    def test_output_and_errors_keep_their_order_and_their_lines(self):
+        rows = "SELECT printf('%.*c', 100, 'x') FROM (WITH n(i) AS (VALUES (1) UNION SELECT i + 1 FROM n LIMIT 12000) SELECT i FROM n);"
+        for middle in ("SELECT no;", "SELECT abs(-9223372036854775808);", "SELECT '\xff';", "SELECT '\0';", "VACUUM;", ".print a", ".nonsense",
+                       "BEGIN; SELECT 7; nonsense;", "PRAGMA foreign_keys = ON;", "SELECT 'open;", rows):
+            script = f"SELECT 1;\nSELECT 2;\nSELECT 3;\n{middle}\nSELECT 4;\nSELECT 5;\n".encode("latin-1")
+            together, singly = (subprocess.run(self.command(), input=first + script, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                                               timeout=LIMIT, env=harness.child_environment()) for first in (b"\n", b".timer on\n"))
+            self.assertEqual((together.returncode, together.stdout),
+                             (singly.returncode, re.sub(rb"Run Time: .*\n", b"", singly.stdout)), middle)
+
+    def test_a_request_that_is_lost_is_blamed_on_its_query(self):
+        self.relay().unanswered = "SELECT 4;"
+        done = self.feed("".join(f"SELECT {i};\n" for i in range(1, 6)), "-o", "list", code=UNREACHABLE)
+        self.assertEqual(done.stdout, b"1\n2\n3\n")
+        self.assertIn(b"line 4: ", done.stderr)
+
+    def test_none_waits_behind_a_slow_or_large_one(self):
+        slow = "WITH n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n LIMIT 2000000) SELECT count(*) FROM n"
+        for first in slow, "SELECT zeroblob(40000)":
+            self.assertEqual(len(self.ask(1, {"baton": None, "script": [first, "SELECT 1"]})[1]["results"]), 1)
+        self.assertEqual(len(self.ask(1, {"baton": None, "script": ["BEGIN", first, "COMMIT"]})[1]["results"]), 3)
+
+
 class TestDumps(ScriptTest):
     def test_dumps_of_each_shell_and_our_own(self):
         rng, writer = random.Random(suite.SEED), {"FLOTILLA_TOKEN": self.token("write")}
@@ -371,6 +410,18 @@ class TestNodes(ScriptTest):
         self.assertEqual(pipe.communicate(b"SELECT id, last_insert_rowid(), total_changes() FROM t;", 3 * LIMIT),
                          (b"41|41|1\n", b""))
         self.cluster[int(node)].start()
+
+    def test_a_script_of_commits_outlives_a_restart_and_writes_each_row_once(self):
+        pipe, sent = self.pipe(), 0
+        for _ in range(3):
+            node = self.cluster[int(self.answer(pipe, ".mode list\nSELECT node_id FROM flotilla_status;\n"))]
+            pipe.stdin.write("".join(f"INSERT INTO t(x) VALUES ({i});\n" for i in range(sent, sent + 1000)).encode())
+            wait_for("the first of them", lambda: len(self.ids()) > sent)
+            sent += 1000
+            node.kill(signal.SIGTERM)
+            node.start()
+            self.assertEqual(self.answer(pipe, "SELECT count(*), count(DISTINCT x) FROM t;\n"), f"{sent}|{sent}\n")
+            self.cluster.wait_converged(self.database)
 
 
 if __name__ == "__main__":

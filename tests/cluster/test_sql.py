@@ -193,6 +193,22 @@ class TestAnswers(SqlTest):
                          "x            n\n日本         1\né            2\n\\x1b[2J\\x9b  3\n"
                          "X'00FF'      4\nNULL         5\n".replace("FF", "ff"))
 
+    def test_what_a_terminal_obeys_is_escaped_wherever_it_stands(self):
+        self.make()
+        for code, in_table in (27, "\\x1b"), (127, "\\x7f"), (0x9b, "\\x9b"), (0x202e, "\\u202e"), (34, '"'), (92, "\\"):
+            texts = [("a" * at + "{}").ljust(40, "b") for at in range(36)]
+            query = "VALUES " + ",".join(f"('{t.format(chr(code))}')" for t in texts)
+            self.assertEqual(self.run_sql(query).split()[1:], [t.format(in_table) for t in texts])
+            as_json = self.run_sql(query, "-o", "json")
+            self.assertEqual([row["column1"] for row in json.loads(as_json)], [t.format(chr(code)) for t in texts])
+            self.assertTrue(as_json.replace("\n", "").isprintable())
+
+    def test_the_memory_of_a_parsed_body_is_given_back(self):
+        self.make()
+        token = self.token("read")
+        for _ in range(6):  # each takes a third of the role's memory
+            self.assertEqual(self.ask(1, {"sql": "SELECT 1", "unused": [{}] * 200000}, token=token)[0], 200)
+
     def test_a_result_that_is_too_large_is_an_error(self):
         self.make()
         status, answer = self.ask(1, {"sql": "DELETE FROM t; SELECT hex(zeroblob(4000000))"})

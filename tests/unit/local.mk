@@ -76,6 +76,7 @@ UNIT_TESTS = \
     tests/unit/test_parcel_replicate \
     tests/unit/test_forecast \
     tests/unit/test_plain_text \
+    tests/unit/test_json_text \
     tests/unit/test_sql_token \
     tests/unit/test_proposal \
     tests/unit/test_raft_guard \
