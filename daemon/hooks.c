@@ -458,6 +458,9 @@ static void peer_reported(struct node *n)
 {
     changed(n);
     leader_heard(n->leader);
+    if (n->drops != NULL) { /* they wait for the members' reports */
+        node_tick_soon(n);
+    }
 }
 
 static bool takes_entries(const struct node *n)
