@@ -53,3 +53,13 @@ void sleep_ms(unsigned ms)
 
     nanosleep(&t, NULL);
 }
+
+void sleep_to_poll(unsigned most_ms)
+{
+    static uint64_t first_ms;
+
+    first_ms = first_ms != 0 ? first_ms : now_ms();
+    uint64_t ms = 2 + (now_ms() - first_ms) / 8;
+
+    sleep_ms(ms < most_ms ? (unsigned)ms : most_ms);
+}

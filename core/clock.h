@@ -22,4 +22,7 @@ int64_t wall_ms(void);
 
 void sleep_ms(unsigned ms);
 
+/* Between a command's polls: briefly at first, and longer the longer it has been polling. One thread only. */
+void sleep_to_poll(unsigned most_ms);
+
 #endif

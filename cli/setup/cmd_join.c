@@ -125,7 +125,7 @@ static int follow_order(struct join *j)
     while (rc == CLI_OK) {
         struct fetch f;
 
-        sleep_ms(SETUP_POLL_MS);
+        sleep_to_poll(SETUP_POLL_MS);
         fetch_init(&f, j->leader, "/_raft/members");
         fetch_all(&f, 1);
         if (json_number(f.json, "change.id", 0) != s->settings.id || now_ms() > s->deadline ||

@@ -71,7 +71,7 @@ int setup_wait_ready(struct setup *s)
         } else if (has_settled(s, f->json) || now_ms() > settle_until) {
             break;
         }
-        sleep_ms(SETUP_POLL_MS);
+        sleep_to_poll(SETUP_POLL_MS);
     }
     free(http);
     return rc;

@@ -71,11 +71,12 @@ static void sync_done(struct job *job)
     db->sync_at = j->rc == FLO_OK ? 0 : now(db) + RETRY_MS; /* checkpoint.c reports and mends that */
     if (j->rc == FLO_OK && db->state == DB_IS_GOOD) {
         db_synced(db, j->identity.txid);
+        node_tick_soon(db->node); /* tells the leader */
     }
     free(j);
 }
 
-static void sync_if_caught_up(struct db *db)
+void db_sync_if_caught_up(struct db *db)
 {
     struct catalog *c = db->node->catalog;
     struct db_job *j;
@@ -164,7 +165,7 @@ static void look_at(struct db *db)
     if (is_adopting(db)) {
         db_synced(db, db->fsm.txid);
     } else if (db->row->needs_txid != 0) {
-        sync_if_caught_up(db);
+        db_sync_if_caught_up(db);
     } else if (!needs_repair(db)) {
         db_synced(db, 0); /* only parcels were missing */
     }

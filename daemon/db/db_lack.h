@@ -19,6 +19,9 @@ void db_lack(struct db *db);
 /* The replica is on the disk up to txid. */
 void db_synced(struct db *db, uint64_t txid);
 
+/* Of a database that lacks pages: syncs its files if they have them by now. */
+void db_sync_if_caught_up(struct db *db);
+
 /* An attempt to open the files has ended. If a client has them, they were synced at this position; else txid is 0.
  * That client may be waiting for a commit, and so for this node: the node must count without getting the files. */
 void db_held_synced(struct db *db, struct position at);

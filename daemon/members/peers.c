@@ -627,7 +627,7 @@ static void add(struct peers *p, const struct member_record *rec)
             .node = p->node, .id = rec->id, .latency_ms = -1};
     }
     peer->gone = false;
-    peer->retry_at = 0; /* it, or we, may have been let in just now */
+    peer->retry_at = p->tick_at = 0; /* it, or we, may have been let in just now */
     peer->is_attempt_outdated = true;
     if (strcmp(peer->address, rec->address) != 0) {
         snprintf(peer->address, sizeof peer->address, "%s", rec->address);
