@@ -192,11 +192,13 @@ static bool has_reached_end(const struct request *r)
 
 static void ask_node(struct consumer *c, struct request *r)
 {
+    static CURL *curl; /* keeps the connection of a stream that was read to its end: a handshake takes longer than a request */
     char error[FETCH_ERROR_BYTES] = "", *route = route_of(c);
     struct curl_slist *headers = must(curl_slist_append(NULL, "X-Flotilla-Confirm-End: yes"));
     CURLcode code;
 
-    *r = (struct request){.consumer = c, .curl = must(curl_easy_init()), .heard_at = now_ms()};
+    curl = curl != NULL ? curl : must(curl_easy_init());
+    *r = (struct request){.consumer = c, .curl = curl, .heard_at = now_ms()};
     buf_init(&r->line, LINE_BYTES_MAX);
     fetch_prepare(r->curl, c->nodes->http[c->node], route, error);
     curl_easy_setopt(r->curl, CURLOPT_HTTPHEADER, headers);
@@ -205,6 +207,7 @@ static void ask_node(struct consumer *c, struct request *r)
     curl_easy_setopt(r->curl, CURLOPT_XFERINFOFUNCTION, on_tick);
     curl_easy_setopt(r->curl, CURLOPT_XFERINFODATA, r);
     curl_easy_setopt(r->curl, CURLOPT_NOPROGRESS, 0L);
+    curl_easy_setopt(r->curl, CURLOPT_MAXAGE_CONN, 1L); /* a new one shows a node that hangs sooner */
     code = curl_easy_perform(r->curl);
     curl_easy_getinfo(r->curl, CURLINFO_RESPONSE_CODE, &r->status);
     if (r->ending != END_NONE) {
@@ -221,7 +224,7 @@ static void ask_node(struct consumer *c, struct request *r)
         r->rc = CLI_OK;
     }
     r->needs_socket = r->status == 401 && local_socket_learn(r->curl, c->nodes->http[c->node]);
-    curl_easy_cleanup(r->curl);
+    curl_easy_reset(r->curl);
     curl_slist_free_all(headers);
     buf_close(&r->line);
     free(route);
@@ -282,7 +285,7 @@ static int note_txid(void *txid, json_t *event, const char *line)
 {
     (void)line;
     *(uint64_t *)txid = txid_at(event, "txid");
-    return CLI_OK;
+    return CONSUMER_GO_ON;
 }
 
 int consumer_ask_newest(struct consumer *c, uint64_t *txid)

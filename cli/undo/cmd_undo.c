@@ -70,7 +70,7 @@ static void open_database(struct undo *u, const struct order *o)
         u->rc = CLI_REFUSED;
     } else if (!load_extension(error, sizeof error)) {
         undo_refuse(u, "cannot load the extension, which is needed to write the database: %s", error);
-    } else if (sqlite3_open_v2(path, &u->db, SQLITE_OPEN_READWRITE, NULL) != SQLITE_OK ||
+    } else if (sqlite3_open_v2(path, &u->db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX, NULL) != SQLITE_OK ||
                sqlite3_busy_timeout(u->db, (int)o->timeout_s * 1000) != SQLITE_OK ||
                sqlite3_db_config(u->db, SQLITE_DBCONFIG_ENABLE_TRIGGER, 0, NULL) != SQLITE_OK) {
         undo_refuse(u, "%s: %s", path, sqlite3_errmsg(u->db));
@@ -198,7 +198,6 @@ static int undo(const struct order *o)
                      .last = o->last,
                      .earlier_txid = o->first - 1,
                      .pool = must(json_array()),
-                     .old_schema = must(json_array()),
                      .conflicts = must(json_object())};
 
     open_database(&u, o);

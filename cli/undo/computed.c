@@ -107,10 +107,10 @@ static void read_foreign_keys(struct undo *u, const struct definition *d)
 void undo_find_computed(struct undo *u, struct undo_table *t)
 {
     const struct definition d = {
-        t, undo_first(undo_query(u, "SELECT sql FROM main.sqlite_schema WHERE type = 'table' AND name = %Q", t->name)),
+        t, undo_first(undo_query(u, "SELECT sql FROM undo_schema WHERE type = 'table' AND name = %Q", t->name)),
         undo_query(u, "SELECT name, CASE hidden WHEN 2 THEN 'VIRTUAL' WHEN 3 THEN 'STORED' END "
                       "FROM pragma_table_xinfo(%Q, 'main')", t->name)};
-    json_t *indexes = undo_query(u, "SELECT name, (SELECT sql FROM main.sqlite_schema WHERE type = 'index' "
+    json_t *indexes = undo_query(u, "SELECT name, (SELECT sql FROM undo_schema WHERE type = 'index' "
                                     "AND name = l.name), partial FROM pragma_index_list(%Q, 'main') l", t->name);
 
     for (unsigned i = 0; i < json_array_size(d.columns); i++) {

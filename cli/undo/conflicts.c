@@ -45,7 +45,7 @@ static const char *select_twins(struct undo *u, const struct undo_table *t)
 {
     return undo_text(u,
         "SELECT s.id, %s || ' cannot come back: an equal row has been created since' FROM temp.%s s "
-        "CROSS JOIN undo_rows r USING (id) CROSS JOIN undo_twins USING (tab, digest) WHERE n > 0",
+        "CROSS JOIN undo_rows r USING (id) CROSS JOIN undo_twins USING (tab, digest) WHERE n > 0 AND EXISTS (SELECT 1 FROM undo_twins)",
         undo_row_name(u, t, "s.$s"), t->spool[BEFORE]);
 }
 
@@ -167,6 +167,9 @@ void undo_settle_conflicts(struct undo *u)
 static void judge_table(struct undo *u, struct undo_table *t)
 {
     t->has_skipped_rows = false;
+    if (!t->may_have_unchanged_rows) { /* else all rows have their masks */
+        undo_find_mistaken_columns(u, t, "id IN (SELECT id FROM undo_writes)");
+    }
     if (u->args->merge) {
         undo_merge(u, t);
     }
@@ -174,14 +177,18 @@ static void judge_table(struct undo *u, struct undo_table *t)
     undo_collect(u, t->target, undo_text(u,
         "SELECT s.id, %s || ' is older than its column ' || unsure || ', whose DEFAULT depends on the version of SQLite: "
         "copy the old row with the application''s SQLite (backup.md)' FROM temp.%s s CROSS JOIN undo_rows USING (id) "
-        "WHERE unsure NOT NULL", undo_row_name(u, t, "s.$s"), t->spool[BEFORE]));
+        "WHERE %d AND unsure NOT NULL", undo_row_name(u, t, "s.$s"), t->spool[BEFORE], t->has_unsure_values));
     if (t->is_keyless) {
         const char *is_deleted = undo_text(u, "s.id NOT IN (SELECT id FROM temp.%s)", t->spool[AFTER]);
 
         t->n_renumbered = undo_call(u, undo_renumbering(u, t, is_deleted), "");
     }
-    collect_by_values(u, t, undo_select_changed(u, t));
-    collect_by_values(u, t, undo_select_taken(u, t));
+    if (!u->trusts_history) {
+        collect_by_values(u, t, undo_select_changed(u, t));
+    }
+    if (t->n_rows[BEFORE] > t->n_updated) {
+        collect_by_values(u, t, undo_select_taken(u, t));
+    }
     undo_collect(u, t->target, select_written(u, t, AFTER));
     if (!t->is_keyless) {
         undo_collect(u, t->target, select_written(u, t, BEFORE));
@@ -193,7 +200,9 @@ void undo_judge(struct undo *u)
     json_object_clear(u->conflicts);
     u->n_rounds = 0;
     undo_collect(u, u->label, u->schema_check);
-    undo_count(u);
+    if (u->args->skip_conflicts) { /* ROLLBACK has brought the skipped rows back */
+        undo_count(u);
+    }
     for (struct undo_table *t = u->tables; t != NULL && u->rc == CLI_OK; t = t->next) {
         if (undo_writes(t)) {
             judge_table(u, t);

@@ -28,19 +28,18 @@ static bool is_rowid_used(struct undo *u, const struct undo_table *t)
 {
     return (t->kind == KIND_DOCUMENTS &&
             !undo_schema_mentions(u, t->target, "type = 'trigger' OR sql LIKE '%UNINDEXED%'")) ||
-           undo_schema_mentions(u, t->target, "rootpage = 0 AND (sql LIKE '%rowid%' OR sql LIKE '%docid%' "
-                                              "OR lower(sql) GLOB '*[^a-z_]oid[^a-z_]*')");
+           undo_schema_mentions(u, t->target, "uses_rowid = 1");
 }
 
 static struct undo_table *add_table(struct undo *u, const char *name)
 {
-    struct undo_table *t = must(calloc(1, sizeof *t)), **end = &u->tables;
+    struct undo_table *t = must(calloc(1, sizeof *t));
 
     t->name = t->target = undo_text(u, "%s", name);
-    for (t->number = 1; *end != NULL; end = &(*end)->next) {
-        t->number++;
-    }
-    *end = t;
+    t->number = u->last_table != NULL ? u->last_table->number + 1 : 1;
+    *(u->last_table != NULL ? &u->last_table->next : &u->tables) = t;
+    u->last_table = t;
+    undo_map_put(&u->tables_by_name, t->name, t);
     if (is_sqlites(name)) {
         t->kind = strcmp(name, "sqlite_sequence") == 0 ? KIND_SEQUENCE : KIND_DERIVED;
         undo_read_columns(u, t);
@@ -128,8 +127,9 @@ static int take_rows(void *data, json_t *event, const char *line)
     if (u->rc == CLI_OK && (txid < u->last || json_flag(event, "more"))) {
         return CONSUMER_GO_ON;
     }
+    free(u->time);
     u->time = format_event_time(event);
-    return u->rc;
+    return u->rc == CLI_OK ? CONSUMER_GO_ON : u->rc;
 }
 
 /* A snapshot begins with the schema. Its rows are not needed. */
@@ -141,13 +141,19 @@ static int take_schema(void *data, json_t *event, const char *line)
 
     (void)line;
     json_array_foreach(changes, i, change) {
-        const char *type = json_text(change, "type", "");
+        const char *type = json_text(change, "type", ""), *table = json_text(change, "table", "");
 
         if (strcmp(json_text(change, "op", ""), "schema") != 0) {
             return CLI_OK;
         }
         if (strcmp(type, "table") == 0 || strcmp(type, "trigger") == 0) {
-            json_array_append(u->old_schema, change);
+            json_t *events = undo_map_get(&u->old_schema, table);
+
+            if (events == NULL) {
+                json_array_append_new(u->pool, events = must(json_array()));
+                undo_map_put(&u->old_schema, table, events);
+            }
+            json_array_append(events, change);
         }
     }
     return json_flag(event, "more") ? CONSUMER_GO_ON : CLI_OK;
@@ -169,6 +175,7 @@ void undo_download(struct undo *u)
     consumer_set_range(&c, u->first - 1, u->last);
     undo_exec(u, "BEGIN");
     undo_spool_begin(u);
+    undo_copy_schema(u);
     if (u->rc == CLI_OK) {
         u->rc = consumer_read(&c);
     }
@@ -177,8 +184,8 @@ void undo_download(struct undo *u)
     }
     check_table_flags(u);
     for (const struct undo_table *t = u->tables; t != NULL; t = t->next) {
-        if (undo_writes(t)) {
-            undo_find_mistaken_columns(u, t);
+        if (undo_writes(t) && t->may_have_unchanged_rows) {
+            undo_find_mistaken_columns(u, t, "1");
         }
     }
     if (undo_count(u) == 0) {

@@ -25,13 +25,13 @@ static void include_groups(const struct undo_table *t, sqlite3_stmt *differences
     }
 }
 
-/* Also removes the rows that have ended as they began. */
-void undo_find_mistaken_columns(struct undo *u, const struct undo_table *t)
+/* Of the rows that meet the condition. Also removes those that have ended as they began. */
+void undo_find_mistaken_columns(struct undo *u, const struct undo_table *t, const char *condition)
 {
     const char *sql = undo_text(u, "SELECT id, %s FROM temp.%s s JOIN temp.%s a USING (id) "
-                                   "WHERE (SELECT unsure FROM undo_rows WHERE id = s.id) IS NULL",
+                                   "WHERE %s AND (SELECT unsure FROM undo_rows WHERE id = s.id) IS NULL",
                                 undo_list(u, &t->stored, undo_differs(u, t, "a.$s"), ", "), t->spool[BEFORE],
-                                t->spool[AFTER]);
+                                t->spool[AFTER], condition);
     sqlite3_stmt *differences = undo_prepare(u, t->name, sql);
     char *mask = must(calloc(t->stored.n + 1, 1));
 

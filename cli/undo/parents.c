@@ -226,7 +226,5 @@ void undo_collect_new_parents(struct undo *u)
             collect_parents(u, r);
         }
     }
-    for (size_t i = 0; i < json_array_size(u->guesses); i++) {
-        undo_collect_guess(u, json_array_get(u->guesses, i));
-    }
+    undo_collect_guesses(u);
 }

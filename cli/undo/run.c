@@ -2,6 +2,7 @@
  *
  * Some conflicts show only when rows are written. With --skip-conflicts, the plan is then rolled back and
  * tried again without those rows. */
+#include <search.h>
 #include <stdlib.h>
 
 #include "cli/import.h"
@@ -29,7 +30,9 @@ void undo_rehearse(struct undo *u)
     read_to = u->read_to;
     read_to_newest(u); /* the history must cover the snapshot; ROLLBACK forgets this part again */
     u->read_to = read_to;
+    u->trusts_history = !u->args->sql && undo_call(u, "SELECT 1 FROM undo_writes", "") == 0;
     undo_judge(u);
+    u->trusts_history = false;
     undo_verify_indexes(u);
     undo_plan(u);
     for (size_t i = 0; i < u->n_steps && u->rc == CLI_OK; i++) {
@@ -180,7 +183,9 @@ void undo_close(struct undo *u)
         free(u->references[i].to.of);
     }
     json_decref(u->pool);
-    json_decref(u->old_schema);
+    tdestroy(u->old_schema, free);
+    tdestroy(u->tables_by_name, free);
+    tdestroy(u->watched_by_name, free);
     json_decref(u->conflicts);
     json_decref(u->guesses);
     free(u->watched.of);

@@ -109,7 +109,7 @@ static void see_change(struct reading *r, struct undo_change *c)
     if (undo_writes(t) && (uint64_t)c->txid > u->last) {
         see_row(u, t, c);
     }
-    if (undo_find_column(&u->watched, name) != NULL) {
+    if (undo_map_get(&u->watched_by_name, name) != NULL) {
         undo_see_id(u, name, c);
     }
     for (size_t i = 0; i < u->n_references; i++) {
@@ -163,7 +163,8 @@ static void read_range(struct undo *u, const struct undo_columns *tables, uint64
 
 static void add_table(struct undo *u, struct undo_columns *tables, const char *name, bool only_changed)
 {
-    if (undo_find_column(tables, name) == NULL && (!only_changed || undo_find_table(u, name) != NULL)) {
+    if (tables->n * sizeof "&table=" <= FILTER_BYTES_MAX && /* else all are read anyway */
+        undo_find_column(tables, name) == NULL && (!only_changed || undo_find_table(u, name) != NULL)) {
         undo_add_column(tables, (struct undo_column){.name = name});
     }
 }
@@ -188,11 +189,12 @@ void undo_read_since(struct undo *u, uint64_t txid)
     struct undo_columns tables = {0};
 
     if (u->read_to == 0) {
-        undo_exec(u, "CREATE TEMP TABLE undo_writes(id INTEGER, place, txid, was);"
+        undo_exec(u, "SAVEPOINT watching; CREATE TEMP TABLE undo_writes(id INTEGER, place, txid, was);"
                      "CREATE INDEX temp.undo_writes_by_row ON undo_writes(id, place, txid);"
                      "CREATE TEMP TABLE undo_twins(tab, digest, n, PRIMARY KEY (tab, digest)) WITHOUT ROWID");
         undo_watch_parents(u);
         undo_watch_ids(u);
+        undo_exec(u, "RELEASE watching"); /* each commit walks through all cached pages */
         add_relatives(u, &tables, true);
         read_range(u, &tables, u->first - 1, u->last); /* a key can also be reused within the mistake */
         u->read_to = u->last;

@@ -2,7 +2,7 @@
  *
  * undo_rows gives each row its id:
  *
- *   tab, key      the table's number, and the stream's key as JSON
+ *   tab, key      the table's number, and the stream's key: an integer, or else JSON
  *   digest        of the before-image, if only a rowid identifies it
  *   deleted_at    the last transaction of the mistake that deleted it, or 0
  *   is_replaced   a later one gave its key to a new row
@@ -19,7 +19,10 @@ void undo_spool_begin(struct undo *u)
                  "CREATE INDEX temp.undo_digests ON undo_rows(digest, tab) WHERE digest NOT NULL;"
                  "CREATE TEMP TABLE undo_links(link INT, image INT, id INT, PRIMARY KEY (link, image, id)) WITHOUT ROWID;"
                  "CREATE INDEX temp.undo_links_by_row ON undo_links(id);"
-                 "CREATE TEMP TABLE undo_skipped(id INTEGER PRIMARY KEY)");
+                 "CREATE TEMP TABLE undo_skipped(id INTEGER PRIMARY KEY);"
+                 "CREATE TEMP TABLE undo_schema(type, name COLLATE NOCASE, tbl_name COLLATE NOCASE, rootpage, sql, "
+                 "stem, is_virtual, uses_rowid, UNIQUE (name, type), UNIQUE (tbl_name, name, type), UNIQUE (stem, name, type), "
+                 "UNIQUE (is_virtual, name, type), UNIQUE (uses_rowid, name, type))");
 }
 
 const char *undo_spool_definition(struct undo *u, const struct undo_table *t, enum image image)
@@ -42,13 +45,18 @@ void undo_spool_table(struct undo *u, struct undo_table *t)
     t->set_rowid_sql[AFTER] = undo_text(u, "UPDATE temp.%s SET c0 = ?2 WHERE id = ?1", t->spool[AFTER]);
 }
 
-/* Malloc'd. Only the rowid tells apart rows with NULL in their key. */
-static char *key_of(const struct undo_change *c)
+/* As ?9. Only the rowid tells apart rows with NULL in their key. */
+static void bind_key(struct undo *u, const char *sql, const struct undo_change *c)
 {
-    json_t *key = json_object_get(c->json, "key"), *values = must(json_array()), *v;
+    json_t *key = json_object_get(c->json, "key"), *v = json_object_iter_value(json_object_iter(key)), *values;
     const char *name;
     char *text;
 
+    if (json_object_size(key) == 1 && json_is_integer(v)) {
+        undo_bind(u, sql, 9, v);
+        return;
+    }
+    values = must(json_array());
     json_object_foreach(key, name, v) {
         json_array_append(values, v);
         if (json_is_null(v)) {
@@ -57,7 +65,9 @@ static char *key_of(const struct undo_change *c)
     }
     text = must(json_dumps(values, JSON_COMPACT));
     json_decref(values);
-    return text;
+    undo_bind(u, sql, 9, v = must(json_string_nocheck(text)));
+    json_decref(v);
+    free(text);
 }
 
 bool undo_lacks_key(const struct undo_table *t, const struct undo_change *c)
@@ -75,11 +85,10 @@ bool undo_lacks_key(const struct undo_table *t, const struct undo_change *c)
 
 long long undo_find_row(struct undo *u, const struct undo_table *t, const struct undo_change *c)
 {
-    char *key = key_of(c);
-    long long id = undo_call(u, "SELECT id FROM undo_rows WHERE tab = ? AND key = ?", "it", t->number, key);
+    static const char sql[] = "SELECT id FROM undo_rows WHERE tab = ? AND key = ?9";
 
-    free(key);
-    return id;
+    bind_key(u, sql, c);
+    return undo_call(u, sql, "i", t->number);
 }
 
 static void add_image(struct undo *u, struct undo_table *t, long long id, const struct undo_change *c,
@@ -101,14 +110,18 @@ static void add_image(struct undo *u, struct undo_table *t, long long id, const 
 void undo_spool_change(struct undo *u, struct undo_table *t, const struct undo_change *c)
 {
     long long id, deleted_at = c->images[AFTER] == NULL ? c->txid : 0;
-    char *key = key_of(c);
+    static const char add[] = "INSERT OR IGNORE INTO undo_rows(tab, digest, deleted_at, unsure, key) VALUES (?, nullif(?, 0), ?, ?, ?9)";
+    const char *unsure = json_string_value(json_object_get(c->json, "unsure"));
 
-    if (undo_call(u, "INSERT OR IGNORE INTO undo_rows(tab, key, digest, deleted_at, unsure) VALUES (?, ?, nullif(?, 0), ?, ?)",
-                  "itiit", t->number, key, undo_lacks_key(t, c) ? undo_row_digest(t, c->images[BEFORE]) : 0,
-                  deleted_at, json_string_value(json_object_get(c->json, "unsure"))) > 0) {
+    t->has_unsure_values |= unsure != NULL;
+    t->may_have_unchanged_rows |= json_equal(c->images[BEFORE], c->images[AFTER]);
+    bind_key(u, add, c);
+    if (undo_call(u, add, "iiit", t->number, undo_lacks_key(t, c) ? undo_row_digest(t, c->images[BEFORE]) : 0,
+                  deleted_at, unsure) > 0) {
         id = sqlite3_last_insert_rowid(u->db);
         add_image(u, t, id, c, BEFORE);
     } else {
+        t->may_have_unchanged_rows = true;
         id = undo_find_row(u, t, c);
         undo_call(u, t->delete_sql[AFTER], "i", id);
         undo_call(u, "UPDATE undo_rows SET is_replaced = is_replaced OR deleted_at NOT IN (0, ?), deleted_at = ? "
@@ -118,7 +131,6 @@ void undo_spool_change(struct undo *u, struct undo_table *t, const struct undo_c
     if (u->args->skip_conflicts) {
         undo_link_moved(u, t, id, c);
     }
-    free(key);
 }
 
 long long undo_count(struct undo *u)

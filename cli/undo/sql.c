@@ -1,17 +1,12 @@
 /* Building and running the SQL of an undo; see undo.h. */
 #include <assert.h>
+#include <search.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "cli/import.h"
 #include "cli/undo/undo.h"
-
-struct undo_statement
-{
-    const char *sql;
-    sqlite3_stmt *stmt;
-};
 
 static json_t *append(json_t *array, json_t *v)
 {
@@ -93,17 +88,15 @@ sqlite3_stmt *undo_prepare(struct undo *u, const char *subject, const char *sql)
 
 sqlite3_stmt *undo_compiled(struct undo *u, const char *sql)
 {
-    if (u->rc != CLI_OK) {
-        return NULL;
+    sqlite3_stmt *stmt = u->rc == CLI_OK ? undo_map_get(&u->statements_by_sql, sql) : NULL;
+
+    if (u->rc != CLI_OK || stmt != NULL) {
+        return stmt;
     }
-    for (size_t i = 0; i < u->n_statements; i++) {
-        if (u->statements[i].sql == sql) {
-            return u->statements[i].stmt;
-        }
-    }
-    u->statements = must(realloc(u->statements, (u->n_statements + 1) * sizeof *u->statements));
-    u->statements[u->n_statements] = (struct undo_statement){sql, undo_prepare(u, u->label, sql)};
-    return u->statements[u->n_statements++].stmt;
+    u->statements = must(realloc(u->statements, (u->n_statements + 1) * sizeof(sqlite3_stmt *)));
+    u->statements[u->n_statements++] = stmt = undo_prepare(u, u->label, sql);
+    undo_map_put(&u->statements_by_sql, sql, stmt);
+    return stmt;
 }
 
 long long undo_call(struct undo *u, const char *sql, const char *types, ...)
@@ -139,9 +132,10 @@ long long undo_call(struct undo *u, const char *sql, const char *types, ...)
 void undo_disconnect(struct undo *u)
 {
     for (size_t i = 0; i < u->n_statements; i++) {
-        sqlite3_finalize(u->statements[i].stmt);
+        sqlite3_finalize(u->statements[i]);
     }
     free(u->statements);
+    tdestroy(u->statements_by_sql, free);
     (void)sqlite3_close(u->db);
 }
 

@@ -1,9 +1,45 @@
 /* What an undo knows about a table; see undo.h. */
+#include <search.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "cli/undo/undo.h"
 #include "dialect/term.h"
+
+struct named
+{
+    const char *name;
+    void *value;
+};
+
+static int compare_entries(const void *a, const void *b)
+{
+    const struct named *x = a, *y = b;
+
+    return x->name == y->name ? 0 : sqlite3_stricmp(x->name, y->name);
+}
+
+void undo_map_put(void **map, const char *name, void *value)
+{
+    struct named *e = must(malloc(sizeof *e));
+
+    *e = (struct named){name, value};
+    must(tsearch(e, map, compare_entries));
+}
+
+void *undo_map_get(void *const *map, const char *name)
+{
+    struct named **found = tfind(&(struct named){.name = name}, map, compare_entries);
+
+    return found != NULL ? (*found)->value : NULL;
+}
+
+void undo_copy_schema(struct undo *u)
+{
+    undo_exec(u, "DELETE FROM undo_schema; INSERT INTO undo_schema SELECT *, rtrim(lower(name), 'eisy'), "
+                 "rootpage = 0 AND sql LIKE 'CREATE VIRTUAL%', rootpage = 0 AND (sql LIKE '%rowid%' OR sql LIKE '%docid%' "
+                 "OR lower(sql) GLOB '*[^a-z_]oid[^a-z_]*') FROM main.sqlite_schema");
+}
 
 void undo_add_column(struct undo_columns *list, struct undo_column column)
 {
@@ -101,12 +137,7 @@ void undo_table_close(struct undo_table *t)
 
 struct undo_table *undo_find_table(const struct undo *u, const char *name)
 {
-    struct undo_table *t = u->tables;
-
-    while (t != NULL && sqlite3_stricmp(t->name, name) != 0) {
-        t = t->next;
-    }
-    return t;
+    return undo_map_get(&u->tables_by_name, name);
 }
 
 bool undo_writes(const struct undo_table *t)
@@ -133,17 +164,15 @@ bool undo_includes(const struct undo *u, const char *table)
  * whatever it maintains would be wrong from then on. */
 void undo_compare_schema(struct undo *u, const char *table)
 {
-    json_t *now = undo_query(u, "SELECT type || ' ' || name, sql FROM main.sqlite_schema WHERE type IN "
-                                "('table', 'trigger') AND tbl_name = %Q COLLATE NOCASE", table);
-    json_t *then = must(json_object()), *v;
+    json_t *now = undo_query(u, "SELECT type || ' ' || name, sql FROM undo_schema WHERE type IN "
+                                "('table', 'trigger') AND tbl_name = %Q", table);
+    json_t *then = must(json_object()), *events = undo_map_get(&u->old_schema, table), *v;
     const char *object;
     size_t i;
 
-    json_array_foreach(u->old_schema, i, v) {
-        if (sqlite3_stricmp(json_text(v, "table", ""), table) == 0) {
-            object = undo_text(u, "%s %s", json_text(v, "type", ""), json_text(v, "name", ""));
-            json_object_set(then, object, json_at(v, "after"));
-        }
+    json_array_foreach(events, i, v) {
+        object = undo_text(u, "%s %s", json_text(v, "type", ""), json_text(v, "name", ""));
+        json_object_set(then, object, json_at(v, "after"));
     }
     json_array_foreach(now, i, v) {
         json_t *sql = json_object_get(then, undo_cell(v, 0));
@@ -162,7 +191,7 @@ void undo_compare_schema(struct undo *u, const char *table)
 
 bool undo_schema_mentions(struct undo *u, const char *name, const char *condition)
 {
-    json_t *row, *objects = undo_query(u, "SELECT sql FROM main.sqlite_schema o WHERE sql NOT NULL AND (%s)", condition);
+    json_t *row, *objects = undo_query(u, "SELECT sql FROM undo_schema WHERE sql NOT NULL AND (%s)", condition);
     size_t i;
 
     json_array_foreach(objects, i, row) {

@@ -97,7 +97,8 @@ struct undo_table
     long long n_renumbered;
     long long growth;     /* rows that the mistake has added, less those that it has deleted */
     long long deleted_at; /* the last transaction so far that deleted a row */
-    bool may_have_moved_rows, has_skipped_rows, has_real_zero;
+    bool may_have_moved_rows, has_skipped_rows, has_real_zero, has_unsure_values;
+    bool may_have_unchanged_rows; /* that have ended as they began */
 };
 
 /* A foreign key from or to a table that is written. */
@@ -146,17 +147,20 @@ struct undo
     uint64_t earlier_txid; /* where to find the old rows after a refusal; 0: that would not help */
     int rc;
     bool is_utf16;
+    bool trusts_history;   /* in a rehearsal: the run compares the values, so the history alone may do for now */
     bool is_ruled_out[UNDO_RIVALS];   /* see order.c */
     json_t *pool;                     /* owns strings and rows */
-    json_t *old_schema;               /* the events that create its tables and triggers as of the mistake */
+    void *old_schema;                 /* a map: for each table, the events that created it and its triggers */
     const char *schema_check;         /* a check that the schema is still that of the download */
     char *time;                       /* of the last transaction, for people; NULL until all of it has come */
     struct undo_table *tables;        /* that the mistake has changed */
+    struct undo_table *last_table;
+    void *tables_by_name, *watched_by_name, *statements_by_sql; /* maps */
     struct undo_reference *references;
     json_t *guesses;                  /* of what columns refer to (ids.c)… */
     struct undo_columns watched;      /* …and the names of those tables */
     struct undo_step *steps;
-    struct undo_statement *statements;
+    sqlite3_stmt **statements;
     size_t n_references, n_steps, n_statements;
     json_t *conflicts; /* a reason for each id */
     unsigned n_rounds; /* of leaving out rows */
@@ -204,6 +208,14 @@ bool undo_sets_column(const struct undo_change *c, const char *name);
 
 /* ---- Tables (table.c) ---------------------------------------------------------------------- */
 
+/* A map of names, in which case does not count as in SQLite. It begins as NULL, and borrows names and values.
+ * Each name is put once. */
+void undo_map_put(void **map, const char *name, void *value);
+void *undo_map_get(void *const *map, const char *name);
+
+/* Fills temp.undo_schema, an indexed copy of sqlite_schema: the original would be scanned for each table. */
+void undo_copy_schema(struct undo *u);
+
 void undo_add_column(struct undo_columns *list, struct undo_column column);
 const struct undo_column *undo_find_column(const struct undo_columns *list, const char *name);
 
@@ -222,7 +234,7 @@ bool undo_includes(const struct undo *u, const char *table);
 /* Refuses unless the table and its triggers are as they were at the mistake. */
 void undo_compare_schema(struct undo *u, const char *table);
 
-/* True if the name occurs in a row of sqlite_schema that meets the condition. */
+/* True if the name occurs in a row of undo_schema that meets the condition. */
 bool undo_schema_mentions(struct undo *u, const char *name, const char *condition);
 
 /* An expression for "note (id=7)". column is a pattern for undo_list, such as "s.$s". */
@@ -264,7 +276,7 @@ long long undo_count(struct undo *u); /* returns the number of rows to undo */
 bool undo_describe_shadow(struct undo *u, struct undo_table *t);
 
 void undo_find_computed(struct undo *u, struct undo_table *t);              /* computed.c */
-void undo_find_mistaken_columns(struct undo *u, const struct undo_table *t); /* merge.c */
+void undo_find_mistaken_columns(struct undo *u, const struct undo_table *t, const char *condition); /* merge.c */
 void undo_find_references(struct undo *u);                                   /* foreign.c */
 
 /* ---- 2. The history since ------------------------------------------------------------------ */
@@ -304,7 +316,7 @@ void undo_collect_moved(struct undo *u, const struct undo_table *t);
 
 void undo_merge(struct undo *u, const struct undo_table *t); /* merge.c */
 void undo_collect_new_parents(struct undo *u);               /* parents.c */
-void undo_collect_guess(struct undo *u, json_t *guess);      /* ids.c */
+void undo_collect_guesses(struct undo *u);                   /* ids.c */
 
 /* verify.c: refuses unless this SQLite writes the indexes as the application's does. A script gets a note. */
 void undo_verify_indexes(struct undo *u);

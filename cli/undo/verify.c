@@ -78,7 +78,7 @@ static const char *open_past(struct undo *u, struct undo *past)
 static const char *check_entries(struct undo *u, struct undo *past, struct undo_table *t)
 {
     const char *doubt, *unparsed = undo_first(undo_query(u,
-        "SELECT name FROM main.sqlite_schema WHERE type = 'index' AND tbl_name = %Q COLLATE NOCASE "
+        "SELECT name FROM undo_schema WHERE type = 'index' AND tbl_name = %Q "
         "EXCEPT SELECT name FROM pragma_index_list(%Q, 'main')", t->name, t->name));
 
     if (unparsed[0] != '\0') {
@@ -159,6 +159,7 @@ static const char *check_table(struct undo *u, struct undo_table *t)
 
 void undo_verify_indexes(struct undo *u)
 {
+    undo_copy_schema(u);
     for (struct undo_table *t = u->tables; t != NULL && u->rc == CLI_OK; t = t->next) {
         const char *doubt = t->kind == KIND_ORDINARY ? check_table(u, t) : NULL;
 

@@ -11,7 +11,7 @@
 #include "cli/undo/undo.h"
 #include "core/sql_token.h"
 
-#define VIRTUAL_TABLES "SELECT name, sql FROM main.sqlite_schema WHERE sql LIKE 'CREATE VIRTUAL%%'"
+#define VIRTUAL_TABLES "SELECT name, sql FROM undo_schema WHERE is_virtual = 1"
 
 struct virtual_table
 {

@@ -271,6 +271,24 @@ class TestLate(UndoTest):
                 self.undo(txid, "--trust-ids", *flags)
                 self.assertEqual(len(self.rows("note")), 1)
 
+    def test_nor_among_many_tables(self):
+        """More than a request can name. A trigger spells its table in capitals, and a column has the name in its middle."""
+        def each(sql):
+            return [sql.format(i) for i in range(150)]
+        self.commit(*each("CREATE TABLE x{}(id INTEGER PRIMARY KEY, n DEFAULT 0)"), *each("INSERT INTO x{} VALUES (7, 7)"),
+                    "CREATE TRIGGER idle AFTER DELETE ON X3 BEGIN SELECT 1; END")
+        self.assert_undoes(*each("UPDATE x{} SET n = n + 1"))
+        txid = self.commit(*each("UPDATE x{} SET n = n + 1"))
+        self.commit("UPDATE x149 SET n = 0")
+        self.commit("UPDATE x149 SET n = 8")
+        self.assert_refuses(txid, "x149 (id=7) has changed since")
+        for reference, leaves_later in ("owner", False), ("first_Account_id", True):
+            self.accounts("id INTEGER PRIMARY KEY, email", reference)
+            leave = ["DELETE FROM account"]
+            txid = self.commit(*each("DELETE FROM x{}"), "DELETE FROM note", *leave * (not leaves_later))
+            self.commit(*leave, STRANGER, *each("INSERT INTO x{} VALUES (8, 8)"))
+            self.assertRegex(self.cli(txid, "--yes", "--skip-conflicts").stdout, r"note \(id=1\) cannot come back.*account")
+
     def test_nor_to_one_that_took_the_id_in_one_later_transaction_or_in_two(self):
         others = f"{series(20)} INSERT INTO account(email) SELECT 'user' || i FROM series"
         for reference in "owner REFERENCES account", "account_id":

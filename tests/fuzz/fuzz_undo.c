@@ -102,7 +102,7 @@ static char *download(uint64_t first, uint64_t last, uint8_t options)
 {
     const struct args args = {.merge = options & 2, .skip_conflicts = options & 4};
     struct undo u = {.args = &args, .label = "app", .first = first, .last = last, .is_utf16 = options & 1,
-                     .pool = json_array(), .old_schema = json_array(), .conflicts = json_object()};
+                     .pool = json_array(), .conflicts = json_object()};
     char *shown = NULL;
     size_t size;
     FILE *f = must(open_memstream(&shown, &size));
