@@ -1,5 +1,7 @@
 #include "core/clock.h"
 
+#include <sys/param.h>
+
 static struct timespec from_us(uint64_t us)
 {
     return (struct timespec){.tv_sec = (time_t)(us / 1000000), .tv_nsec = (long)(us % 1000000) * 1000};
@@ -59,7 +61,5 @@ void sleep_to_poll(unsigned most_ms)
     static uint64_t first_ms;
 
     first_ms = first_ms != 0 ? first_ms : now_ms();
-    uint64_t ms = 2 + (now_ms() - first_ms) / 8;
-
-    sleep_ms(ms < most_ms ? (unsigned)ms : most_ms);
+    sleep_ms((unsigned)MIN(most_ms, 2 + (now_ms() - first_ms) / 8));
 }

@@ -153,8 +153,7 @@ struct undo
     void *old_schema;                 /* a map: for each table, the events that created it and its triggers */
     const char *schema_check;         /* a check that the schema is still that of the download */
     char *time;                       /* of the last transaction, for people; NULL until all of it has come */
-    struct undo_table *tables;        /* that the mistake has changed */
-    struct undo_table *last_table;
+    struct undo_table *tables, *last_table; /* that the mistake has changed */
     void *tables_by_name, *watched_by_name, *statements_by_sql; /* maps */
     struct undo_reference *references;
     json_t *guesses;                  /* of what columns refer to (ids.c)… */
@@ -208,8 +207,7 @@ bool undo_sets_column(const struct undo_change *c, const char *name);
 
 /* ---- Tables (table.c) ---------------------------------------------------------------------- */
 
-/* A map of names, in which case does not count as in SQLite. It begins as NULL, and borrows names and values.
- * Each name is put once. */
+/* A map that ignores case. It begins as NULL, and borrows names and values. Put each name only once. */
 void undo_map_put(void **map, const char *name, void *value);
 void *undo_map_get(void *const *map, const char *name);
 
