@@ -14,6 +14,8 @@
 #define COUNTER_AT 24
 #define VALID_AT 92 /* the counter when the size was written; then SQLite's version */
 
+#define SHORT_TAIL_BYTES (1 << 20) /* behind the WAL's last commit: not worth cutting off */
+
 /* Why a statement failed that names nothing of the schema: when SQLite says
  * no more than "error", it is the file that it does not understand, as one
  * whose schema format is of the future. */
@@ -184,9 +186,10 @@ static int lock_and_read_header(struct replica *r, uint64_t deadline_ms)
 static int drop_stale_wal(struct replica *r)
 {
     struct replica_impl *im = r->impl;
-    sqlite3_int64 bytes = 0;
+    sqlite3_int64 bytes = 0, end = wal_frame_offset(im->hdr.mx_frame + 1, wal_index_page_size(&im->hdr));
     int rc = im->walf->pMethods->xFileSize(im->walf, &bytes);
 
+    r->has_old_frames = bytes > end + SHORT_TAIL_BYTES;
     if (rc != SQLITE_OK) {
         return replica_error(r, sqlite_error(rc, im->walf),
                              "%s-wal: its size cannot be read", im->path);

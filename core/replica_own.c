@@ -136,12 +136,29 @@ static bool has_last_frame(const struct replica_impl *im)
     return pgno != 0 && wal_find(im->dbf, pgno, last, last, &found) == FLO_OK && found == last;
 }
 
+/* The file may go on with frames of earlier WALs. SQLite may have left out the salt of a new one (replica_mend.c). */
 static bool ends_after_wal(const struct replica_impl *im, const struct wal_index_hdr *h)
 {
-    sqlite3_int64 bytes;
+    static const uint8_t none[8];
+    uint8_t raw[WAL_FRAME_HEADER];
+    uint32_t page_size = wal_index_page_size(h);
+    struct wal_header wal;
+    struct wal_frame f;
+    int rc;
 
-    return h->mx_frame > im->hdr.mx_frame && im->walf->pMethods->xFileSize(im->walf, &bytes) == SQLITE_OK &&
-           bytes < wal_frame_offset(h->mx_frame + 1, wal_index_page_size(h));
+    if (h->mx_frame <= im->hdr.mx_frame) {
+        return false;
+    }
+    rc = wal_chain_read(im->walf, page_size, 0, &wal);
+    if (rc == SQLITE_OK) {
+        rc = im->walf->pMethods->xRead(im->walf, raw, sizeof raw, wal_frame_offset(h->mx_frame, page_size));
+    }
+    if (rc != SQLITE_OK) {
+        return rc == SQLITE_IOERR_SHORT_READ;
+    }
+    wal_decode_frame(raw, &f);
+    return memcmp(h->salt, wal.salt, sizeof wal.salt) != 0 ||
+           (memcmp(f.salt, wal.salt, sizeof f.salt) != 0 && memcmp(f.salt, none, sizeof none) != 0);
 }
 
 /* A header that is ahead may be a client's commit, which replica_settle judges, if the WAL has it. */

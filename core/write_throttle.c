@@ -99,6 +99,14 @@ int throttle_wrote(struct throttle *p, uint64_t at, uint64_t n)
     return p->lost;
 }
 
+int throttle_write_out(int fd, uint64_t n)
+{
+    struct throttle p = {0};
+
+    note(&p, sync_file_range(fd, 0, (off_t)n, SYNC_FILE_RANGE_WRITE));
+    return p.lost;
+}
+
 void throttle_end(struct throttle *p)
 {
     if (p->folder > 0) {

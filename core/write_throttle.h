@@ -33,6 +33,9 @@ void throttle_begin_open(struct throttle *p, const char *path, int guess);
  * long before, and no later sync tells. This is returned until the next throttle_begin. */
 int throttle_wrote(struct throttle *p, uint64_t at, uint64_t n);
 
+/* Start to write a file's first n bytes to the disk, without waiting. Errors as above. */
+int throttle_write_out(int fd, uint64_t n);
+
 /* Of one that is not begun, too. */
 void throttle_end(struct throttle *p);
 

@@ -6,6 +6,11 @@
  * not started over: that would cost the next writer a sync. Clients ask for checkpoints of
  * their own (daemon/clients/session_checkpoint.c).
  *
+ * Three things keep commits from stalling. A sync of many frames would hold up the journal, so the disk gets
+ * them in steps beforehand (write_out). Writers give the replica back as soon as a checkpoint has left little
+ * for the restart to do (wal_is_full). And a WAL that fills quickly keeps its blocks for the next one, until
+ * writes pause for FOLD_MS, the disk runs low, or a purge waits (may_keep_blocks).
+ *
  * Failure modes: a checkpoint or a restart fails: one line when it begins, tried
  * again each CHECKPOINT_RETRY_MS, one line when it works again. A sync has failed, here,
  * before a snapshot or in another process: the worker writes again what the disk may have
@@ -34,12 +39,14 @@
 #include "core/error.h"
 #include "core/process_state.h"
 #include "core/replica.h"
+#include "core/wal.h"
 #include "daemon/base/log.h"
 #include "daemon/db/db.h"
 #include "daemon/members/peers.h"
 #include "daemon/status/notices.h"
 
 #define FOLD_MS 1000
+#define WRITE_OUT_FRAMES (CHECKPOINT_FRAMES / 4) /* smaller steps would slow a lone writer */
 #define RESTART_TRIES 15
 #define PURGE_TRIES 120 /* readers that overlap need a longer pause of the writers */
 #define RESTART_PAUSE_MS 2
@@ -150,6 +157,23 @@ static bool node_runs(const struct db *db)
 static bool may_checkpoint(const struct db *db)
 {
     return node_runs(db) && db_may_read(db, DB_READER_CHECKPOINT);
+}
+
+static bool may_keep_blocks(const struct db *db)
+{
+    bool is_written = db->applied.txid != db->quiet_txid || now(db->node) - db->quiet_since < FOLD_MS;
+
+    return is_written && !db->wal_is_purged && !db->node->upkeep->disk_low;
+}
+
+static bool must_free_blocks(const struct db *db)
+{
+    return db->replica.has_old_frames && !may_keep_blocks(db);
+}
+
+static bool needs_restart(const struct db *db)
+{
+    return db->wal_frames >= CHECKPOINT_FRAMES || must_free_blocks(db);
 }
 
 /* Copy what is left, and begin anew. Nothing is appended meanwhile. */
@@ -272,6 +296,8 @@ static bool restart_post_as(struct db *db, bool is_purge)
      * a time. */
     j->is_purge = is_purge;
     j->urgent = (is_purge || db->wal_frames >= CHECKPOINT_FRAMES_URGENT) && db->n_readers == 0;
+    db->replica.reuses_wal = (j->urgent || db->replica.has_old_frames) && may_keep_blocks(db);
+    db->wal_is_full = false;
     worker_post(&db->worker, &j->job);
     return true;
 }
@@ -359,10 +385,11 @@ static void checkpoint_done(struct job *job)
     } else {
         db->node->counters.checkpoints++;
     }
-    if (try && db->wal_frames < CHECKPOINT_FRAMES) {
+    if (try && !needs_restart(db)) {
         checkpoint_result(db, FLO_OK);
-    } else if (!try || !restart_post(db)) {
+    } else if (!(try || must_free_blocks(db)) || !restart_post(db)) {
         note_retry(db, try);
+        db->wal_is_full = try && db->wal_frames >= CHECKPOINT_FRAMES_URGENT;
     }
 }
 
@@ -415,11 +442,42 @@ bool upkeep_wal_crowds_disk(const struct upkeep *u, const struct db *db)
            (uint64_t)db->wal_frames * db->page_size > upkeep_spare_bytes(u);
 }
 
-void upkeep_wal(struct db *db)
+static void write_out_run(struct job *job)
+{
+    const struct upkeep_write_out *w = (struct upkeep_write_out *)job;
+
+    replica_write_out(w->dir, w->name, w->end);
+}
+
+static void write_out_done(struct job *job)
+{
+    ((struct upkeep_write_out *)job)->end = 0;
+}
+
+static void write_out(struct db *db)
+{
+    struct upkeep_write_out *w = &db->node->upkeep->write_out;
+    uint32_t steps = db->wal_frames / WRITE_OUT_FRAMES;
+
+    if (steps == db->wal_write_outs || w->end != 0 || !node_runs(db)) {
+        return;
+    }
+    db->wal_write_outs = steps;
+    if (steps == 0 || db->checkpointing) {
+        return;
+    }
+    w->end = (uint64_t)wal_frame_offset(db->wal_frames + 1, db->page_size);
+    w->job = (struct job){.run = write_out_run, .done = write_out_done};
+    w->dir = db->node->settings.dir;
+    memcpy(w->name, db->name, sizeof w->name);
+    worker_post(&db->node->background, &w->job);
+}
+
+static void checkpoint_if_due(struct db *db)
 {
     const struct upkeep_wal_note *note;
 
-    if (!may_checkpoint(db) || write_again(db) || db->wal_frames < CHECKPOINT_FRAMES) {
+    if (!may_checkpoint(db) || write_again(db) || !needs_restart(db)) {
         return;
     }
     note = *note_find(db->node->upkeep, db->name);
@@ -430,6 +488,13 @@ void upkeep_wal(struct db *db)
         now(db->node) >= note->until) {
         checkpoint_post(db);
     }
+}
+
+void upkeep_wal(struct db *db)
+{
+    db->wal_is_full &= db->wal_frames >= CHECKPOINT_FRAMES_URGENT;
+    checkpoint_if_due(db);
+    write_out(db);
 }
 
 void upkeep_after_client(struct db *db, int rc)

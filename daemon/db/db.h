@@ -141,6 +141,9 @@ struct db
     struct wal_reader wal_reader;
     bool wal_bouncing; /* checkpoint.c: readers are asked to leave the WAL */
     bool wal_is_due;   /* the same: the next write is to begin a new one */
+    bool wal_is_full;  /* the same: writers are to give the replica back for that */
+    bool wal_is_purged; /* the same: a purge waits, so no old frame may stay in its file */
+    uint32_t wal_write_outs; /* the same: so many steps of it were given to the disk */
     uint64_t quiet_txid, quiet_since; /* the same: nothing was written; uv_now() */
     uint64_t hindered_since; /* uv_now(): the daemon is in the way of clients' checkpoints; or 0 */
     uint64_t retry_at; /* disk full, or files locked: apply again then; 0: not */

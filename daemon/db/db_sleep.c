@@ -69,7 +69,8 @@ struct sleep_job
 
 static bool needs_sync(const struct db *db)
 {
-    return db->unsynced || db->wal_frames > 0 || (db->row != NULL && db->row->pages != PAGES_HERE);
+    return db->unsynced || db->wal_frames > 0 || db->replica.has_old_frames ||
+           (db->row != NULL && db->row->pages != PAGES_HERE);
 }
 
 /* Readers may keep the WAL from being emptied. It is on the disk all the same. */
@@ -79,6 +80,7 @@ static void sleep_run(struct job *job)
     struct replica *r = &j->db->replica;
     bool is_copied = false;
 
+    r->reuses_wal = false;
     j->rc = replica_lost(r);
     if (j->rc == FLO_OK && j->syncs) {
         j->rc = replica_checkpoint(r, &is_copied);

@@ -7,6 +7,7 @@
 #include <stdint.h>
 #include <uv.h>
 
+#include "core/db_name.h"
 #include "daemon/base/worker.h"
 #include "daemon/db/log_reach.h"
 
@@ -25,6 +26,15 @@ struct upkeep_wal_note;
 #define DISK_CHECK_NEAR_MS 100 /* below four times min_free */
 #define TRAILING_MIN 4 /* entries that stay in the log, however large */
 #define LOG_FULL_SNAPSHOTS 16 /* times snapshot_bytes; see compaction.c */
+
+/* The job that starts to write a WAL to the disk, up to `end`. */
+struct upkeep_write_out
+{
+    struct job job; /* first */
+    const char *dir; /* borrowed */
+    char name[DB_NAME_MAX + 1];
+    uint64_t end; /* 0: it is not posted */
+};
 
 struct upkeep
 {
@@ -52,6 +62,7 @@ struct upkeep
     uint64_t syncing_index, synced_index; /* the replicas have the log up to there */
     struct upkeep_sync *syncs;     /* owned */
     struct upkeep_wal_note *notes; /* owned; checkpoints not to be tried yet */
+    struct upkeep_write_out write_out;
 };
 
 /* Finds out how much disk is free at once, if the settings name a directory. */

@@ -253,6 +253,7 @@ static const char *empty_replica(struct node *n, struct purge *p)
     struct db *db = db_find(n, p->name);
     char wal[DB_PATH_BYTES];
     struct stat st;
+    bool is_cut;
 
     if (db_leaving(n, p->name) != nullptr || !n->new_files->is_swept) {
         return "has not yet removed the files of dropped databases";
@@ -265,8 +266,12 @@ static const char *empty_replica(struct node *n, struct purge *p)
         return "still has a large transaction in parcels/";
     }
     db_path(wal, n->settings.dir, p->name, "-wal");
-    if (db == nullptr || (!db->checkpoint_failing &&
-                          (db->wal_frames < p->wal_frames || stat(wal, &st) != 0 || st.st_size <= WAL_HEADER_BYTES))) {
+    if (db == nullptr) {
+        return nullptr;
+    }
+    is_cut = db->wal_frames < p->wal_frames && !db->replica.has_old_frames;
+    db->wal_is_purged = db->checkpoint_failing || !(is_cut || stat(wal, &st) != 0 || st.st_size <= WAL_HEADER_BYTES);
+    if (!db->wal_is_purged) {
         return nullptr;
     }
     p->wal_frames = db->wal_frames;

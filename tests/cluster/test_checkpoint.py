@@ -194,6 +194,40 @@ class TestCheckpoint(CheckpointTest):
             self.assert_unharmed(sum(r[0] for r in results))
 
 
+class TestReusedWal(CheckpointTest):
+    def reuse_wal(self):
+        """Returns a writer that has just had its long WAL started over in the same file."""
+        self.make_table()
+        p, node = self.connect("load"), self.cluster[1]
+        p.do(MANY.format(4500))
+
+        def is_restarted():
+            p.do("UPDATE t SET x = randomblob(10) WHERE rowid = 1")
+            return harness.own_database(node, self.database)["wal_frames"] < 1000
+        harness.wait_for("the WAL to be started over", is_restarted)
+        self.assertGreater(self.wal_bytes(), 4500 * 4096)
+        return p
+
+    def test_truncate_and_the_last_close_do_as_ever(self):
+        p = self.reuse_wal()
+        p.do(f"{INSERT}; SELECT 1")
+        p.do(".close")
+        self.assert_file_has(4501)
+        self.assertEqual(self.connect("load").one("PRAGMA wal_checkpoint(TRUNCATE)"), "0|0|0")
+        self.assertEqual(self.wal_bytes(), 0)
+        self.assert_unharmed(4501)
+
+    def test_the_room_comes_back_when_writes_end_whoever_reads(self):
+        p, reader = self.reuse_wal(), self.connect("load")
+        p.do(INSERT)
+        reader.do(f"BEGIN; {COUNT}")
+        p.do(INSERT)
+        harness.wait_for("the WAL's file to shrink", lambda: self.wal_bytes() < 1000 * 4096)
+        self.assertEqual(reader.one(COUNT), "4501")
+        reader.do("COMMIT")
+        self.assert_unharmed(4502)
+
+
 class TestWithoutDaemon(CheckpointTest):
     def test_a_guest_does_it_itself(self):
         node = self.cluster.followers()[0]

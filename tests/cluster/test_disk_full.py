@@ -183,6 +183,23 @@ class OneDisk(FullDisk):
         return base
 
 
+class TestReusedWal(OneDisk):
+    def test_a_low_disk_gets_its_room_back_while_writes_go_on(self):
+        node = self.cluster[3]
+        self.cluster.make_lead(self.cluster[1])
+        c, wal = self.client(1), pathlib.Path(f"{node.db(self.database)}-wal")
+        c.sql("CREATE TABLE t(b)")
+        c.sql("INSERT INTO t VALUES (1), (zeroblob(20000000))")
+
+        def after_a_write(condition):
+            c.sql("UPDATE t SET b = random() WHERE rowid = 1")
+            return condition(harness.own_database(node, self.database)["wal_frames"], wal.stat().st_size)
+        wait_for("a new WAL in the old file", lambda: after_a_write(lambda n, size: n < 1000 and size > 16 * MB))
+        fill(self.mount, MIN_FREE * 7 // 8)
+        wait_for("the file to shrink", lambda: after_a_write(lambda _, size: size < 8 * MB))
+        self.cluster.assert_same_bytes(self, self.database)
+
+
 class TestWithoutMinFree(OneDisk):
     env = {"FLOTILLA_MIN_FREE": "0"}
     size_mb = 100

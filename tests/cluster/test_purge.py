@@ -91,6 +91,28 @@ class TestPurge(PurgeTest):
         site.wait_sent()
         self.assert_no_alarm(site)
 
+    def test_a_wal_that_keeps_its_blocks_keeps_no_rows(self):
+        site = self.site(1)
+        site.make("app", "kept")
+        secret, done = os.urandom(64), threading.Event()
+
+        def write():
+            while not done.is_set():
+                site.sql("app", "UPDATE t SET padding = randomblob(8) WHERE word = 'kept'")
+        writer = threading.Thread(target=write)
+        writer.start()
+        try:
+            site.sql("app", "INSERT INTO t VALUES ('long', zeroblob(24000000));"
+                            f"INSERT INTO t VALUES ('secret', CAST(zeroblob(9000) || x'{secret.hex()}' AS BLOB))")
+            wait_for("a new WAL", lambda: harness.own_database(site.leader(), "app")["wal_frames"] < 1000)
+            site.sql("app", "PRAGMA secure_delete = OFF; DELETE FROM t WHERE word != 'kept'")
+            self.assertIn("app.db-wal", " ".join(self.holders(site, secret)))
+            self.purge(site, "app")
+            self.assertEqual(self.holders(site, secret), [])
+        finally:
+            done.set()
+            writer.join()
+
     def test_a_node_that_returns_purges_and_brings_nothing_back(self):
         site = self.site(3)
         secrets = []

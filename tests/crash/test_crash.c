@@ -55,6 +55,7 @@
  *   D  (prepare) a foreign write while closed         and is found
  *   P  (prepare) the position file is lost         k  copy the WAL, as for a close
  *   B  (prepare) the database is overwritten       t  a client truncates the WAL
+ *   R  restart the WAL in the blocks of the old    g  cut off what is left of that
  *   2 to 9  apply that many transactions as one commit, as a follower does */
 struct scenario
 {
@@ -91,6 +92,12 @@ static const struct scenario scenarios[] = {
     {"restart_512", 512, 0, "aaaaaa", "crvaa", "", false},
     {"restart_synced", 4096, 0, "aaa", "ascra", "", false},
     {"restart_twice", 1024, 0, "aaa", "acracrasa", "", false},
+    {"reuse", 4096, 0, "a", "aascRaa", "", false},
+    {"reuse_twice", 512, 0, "aaaa", "scRacRasa", "", false},
+    {"reuse_client", 1024, 0, "aaaa", "scRuww", "", false},
+    {"reuse_copy", 1024, 0, "aaaa", "scRakak", "", false},
+    {"reuse_cut", 1024, 0, "aaaa", "scRagacRra", "", false},
+    {"reuse_truncate", 1024, 0, "aaaa", "scRta", "", false},
     {"copy", 1024, 0, "aa", "skakakakakak", "", false},
     {"copy_restarted", 1024, 0, "aa", "skakcrakak", "", false},
     {"copy_new_pages", 1024, 0, "aaaa", "crsakak", "", false},
@@ -128,6 +135,8 @@ static const struct scenario lossy[] = {
     {"copy", 1024, 0, "aa", "kakakcrs", "", false},
     {"restarted", 1024, 0, "aaa", "acrs", "", false},
     {"restart_twice", 1024, 0, "aaa", "acracras", "", false},
+    {"reuse", 1024, 0, "aaa", "ascRas", "", false},
+    {"reused", 1024, 0, "aaa", "acRs", "", false},
     {"resync", 4096, 0, "aaaa", "xs", "", false},
     {"resync_page_size", 4096, 1024, "aaa", "xs", "PS", true},
 };
@@ -942,7 +951,13 @@ static void operate(struct replica *r, const char *dir, char op,
             client_truncates(r);
             break;
         case 'r':
+        case 'R':
+            r->reuses_wal = op == 'R';
             must_ok(replica_restart_wal(r), r, "restart");
+            break;
+        case 'g':
+            r->reuses_wal = false;
+            MUST(r->has_old_frames && replica_restart_wal(r) == FLO_BUSY && !r->has_old_frames);
             break;
         case 's':
             must_ok(replica_sync(r), r, "sync");
@@ -1281,7 +1296,7 @@ static void persist(struct replica *r, const char *dir, char op, const struct wo
 
     if (setjmp(again) != 0) {
         must_ok(replica_write_again(r), r, "write_again");
-        if (op == 'r') {
+        if (op == 'r' || op == 'R') {
             operate(r, dir, 'c', w, &n_client);
         }
     }

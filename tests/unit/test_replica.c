@@ -754,6 +754,7 @@ static void housekeeping(struct replica *r)
         case 1: {
             int rc;
             assert_int_equal(replica_checkpoint(r, &done), FLO_OK);
+            r->reuses_wal = rnd(4) != 0;
             rc = replica_restart_wal(r);
             assert_true(rc == FLO_OK || rc == FLO_BUSY);
             break;
@@ -1052,6 +1053,44 @@ static void test_left(void **state)
 static void test_left_without_daemon(void **state)
 {
     check_left(*state, true);
+}
+
+/* The commits of an earlier WAL have no salt of this one, like pending transactions. */
+static void test_old_frames_are_not_pending(void **state)
+{
+    struct fixture *f = *state;
+    sqlite3 *db = open_leaving(f, 4096, 0);
+    sqlite3_file *wal = pair.a.impl->walf;
+    uint8_t second[WAL_FRAME_HEADER];
+    struct replica_pending found;
+    struct commit_batch batch;
+    struct txn_builder b;
+    bool done;
+
+    pair.a.reuses_wal = true;
+    for (int n = 8; n > 0; n /= 2) {
+        assert_int_equal(replica_checkpoint(&pair.a, &done), FLO_OK);
+        assert_int_equal(replica_restart_wal(&pair.a), FLO_OK);
+        assert_int_equal(replica_find_pending(&pair.a, &found), FLO_NOTFOUND);
+        for (int i = 0; i < n; i++) {
+            leave(db, "INSERT INTO main_t(v) VALUES(1)");
+        }
+        commit_left(f, false);
+        if (n == 2) { /* taking the fence back erases it */
+            assert_int_equal(replica_read_wal(&pair.a, second, sizeof second, wal_frame_offset(2, 4096)), FLO_OK);
+        }
+    }
+    assert_false(replica_wal_is_foreign(pair.a.impl));
+    assert_int_equal(replica_give_fence(&pair.a, 8), FLO_OK);
+    assert_int_equal(wal->pMethods->xWrite(wal, second, sizeof second, wal_frame_offset(2, 4096)), SQLITE_OK);
+    assert_int_equal(replica_find_pending(&pair.a, &found), FLO_NOTFOUND);
+    assert_int_equal(replica_collect_pending(&pair.a, &(uint32_t){2}, 1, 64 << 20, &b, &batch),
+                     FLO_CORRUPT);
+    txn_builder_close(&b);
+    assert_int_equal(replica_take_fence(&pair.a), FLO_OK);
+    check_same(&pair.a, f->a, &pair.b, f->b);
+    sqlite3_close(db);
+    pair_close();
 }
 
 /* Transactions that do not fit into one message become several groups. One that needs two records
@@ -2292,6 +2331,7 @@ int main(int argc, char **argv)
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_left, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_left_without_daemon, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_old_frames_are_not_pending, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_left_too_large_for_one_group, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_left_are_merged_and_verified, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_churn, set_up, tear_down),

@@ -16,7 +16,7 @@
 #include <sqlite3.h>
 
 #include "core/error.h"
-#include "core/replica.h"
+#include "core/replica_impl.h"
 
 #define PAGE 4096
 #define COPY_BYTES 40960
@@ -201,6 +201,29 @@ static void the_wal_starts_over_after_another_programs_checkpoint(void **state)
     assert_int_equal(replica_check_touched(&rep, 60000), FLO_OK);
 }
 
+/* The WAL's file is as long as that index says. */
+static void the_index_of_an_earlier_wal_is_no_commit(void **state)
+{
+    struct wal_index_hdr old;
+    wal_region *index;
+    bool done;
+
+    (void)state;
+    for (int i = 0; i < 4; i++) {
+        add_page();
+    }
+    old = rep.impl->hdr;
+    rep.reuses_wal = true;
+    assert_int_equal(replica_checkpoint(&rep, &done), FLO_OK);
+    assert_int_equal(replica_restart_wal(&rep), FLO_OK);
+    add_page();
+    assert_false(replica_is_overwritten(&rep));
+    assert_int_equal(shm_region(rep.impl->dbf, 0, false, &index), FLO_OK);
+    wal_index_store(index, 1, &old);
+    wal_index_store(index, 0, &old);
+    assert_true(replica_is_overwritten(&rep));
+}
+
 /* SQLite removes the WAL of an empty database file, and a backup may begin just when cp has
  * emptied it. */
 static void a_view_of_an_emptied_file_leaves_the_wal(void **state)
@@ -314,6 +337,7 @@ int main(void)
                                         tear_down),
         cmocka_unit_test_setup_teardown(the_wal_starts_over_after_another_programs_checkpoint,
                                         set_up, tear_down),
+        cmocka_unit_test_setup_teardown(the_index_of_an_earlier_wal_is_no_commit, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_view_of_an_emptied_file_leaves_the_wal, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(a_write_that_keeps_the_size_is_noticed_and_kept_once, set_up,
