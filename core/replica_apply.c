@@ -115,6 +115,10 @@ static int append_image(struct replica *r, struct cursor *c)
     if (rc == FLO_OK && difference) {
         rc = add_to_before(r, pgno, image);
     }
+    /* VACUUM and a restore write every page, changed or not. The last one may have to carry the commit mark. */
+    if (rc == FLO_OK && difference && c->n > 0 && memcmp(image, r->impl->app.before, r->page_size) == 0) {
+        return FLO_OK;
+    }
     return rc == FLO_OK ? append_hold(r, pgno) : rc;
 }
 

@@ -845,6 +845,26 @@ static void test_refused(void **state)
     pair_close();
 }
 
+/* VACUUM writes all pages. The other replica writes only those that differ, and the last. */
+static void test_unchanged_pages_get_no_frames(void **state)
+{
+    struct fixture *f = *state;
+    uint32_t before;
+    sqlite3 *db;
+
+    pair_open(f, 1024, 0);
+    db = open_client(f->a);
+    exec_ok(db, "CREATE TABLE t AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 200) "
+                "SELECT randomblob(900) AS x FROM n; VACUUM");
+    before = pair.b.wal_frames;
+    exec_ok(db, "VACUUM");
+    assert_in_range(pair.b.wal_frames - before, 1, 10);
+    check_same(&pair.a, f->a, &pair.b, f->b);
+    check_good(&pair.b, f->b);
+    sqlite3_close(db);
+    pair_close();
+}
+
 /* ---- Tests: transactions that clients leave ------------------------------------------------- */
 
 static void left_locked(void)
@@ -2305,6 +2325,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_refused, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_unchanged_pages_get_no_frames, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_chain_rules, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_fence_away, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_pristine_base, set_up, tear_down),
