@@ -146,8 +146,10 @@ struct wire_blob
 /* As LOCK, from a client that may write behind transactions which are not committed yet. If
  * the baton is open then (core/fence.h), the grant is good for all who know it, as often as
  * they like, until it is closed, gets another number or its time is up; there is no RELEASE. Otherwise the
- * GRANT works as for LOCK. */
+ * GRANT works as for LOCK. A COMMIT with nothing pending before it makes a shared grant that client's alone. */
 #define WIRE_SHARE(F) F(str, db) F(u32, timeout_ms) F(u8, fresh)
+#define WIRE_RIDES 3   /* as fresh: those may also be another node's, which the client would never propose */
+#define WIRE_CAREFUL 4 /* the same, but it prefers the lock alone while the node has no other writer */
 
 /* Behind its WELCOME a daemon names its features, in a RESULT with request 0 and this txid. The previous
  * release's extension does without those that are not named. */

@@ -466,7 +466,7 @@ static void ask(struct replicated *r, struct wire_msg *m)
     if (client_send(&r->client, m) == FLO_OK) {
         t->request = m->request;
         commit_sent(&t->commit);
-    } else if (t->state == TXN_PENDING) {
+    } else if (m->type == MSG_PENDING) {
         commit_learned(&t->commit, FLO_UNKNOWN);
     }
 }
@@ -621,21 +621,39 @@ void commit_correct_error(struct replicated *r)
     }
 }
 
-void commit_pending(struct replicated *r, uint32_t last_frame)
+/* Under r->mutex. */
+static void ask_pending(struct replicated *r, uint32_t last_frame)
 {
     struct wire_msg m = {.type = MSG_PENDING};
     struct transaction *t = &r->txn;
 
-    transaction_enter(t, TXN_PENDING);
     prepare(r, last_frame);
     snprintf(m.pending.db, sizeof m.pending.db, "%s", r->db);
     m.pending.grant = t->grant;
     m.pending.txid = t->commit.batch.txid;
     m.pending.commit_id = t->commit.batch.ids[0];
     m.pending.last_frame = last_frame;
-    sqlite3_mutex_enter(r->mutex);
     ask(r, &m);
+}
+
+void commit_pending(struct replicated *r, uint32_t last_frame)
+{
+    transaction_enter(&r->txn, TXN_PENDING);
+    sqlite3_mutex_enter(r->mutex);
+    ask_pending(r, last_frame);
     sqlite3_mutex_leave(r->mutex);
+}
+
+int commit_await_earlier(struct replicated *r)
+{
+    int rc;
+
+    sqlite3_mutex_enter(r->mutex);
+    ask_pending(r, 0);
+    rc = find_outcome(r, AWAIT_ANSWER);
+    commit_end(&r->txn.commit);
+    sqlite3_mutex_leave(r->mutex);
+    return rc;
 }
 
 int commit_await(struct replicated *r)

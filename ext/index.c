@@ -239,6 +239,13 @@ uint32_t index_frames(const struct index *x)
     return h != NULL ? h[4] : 0;
 }
 
+uint32_t index_pages(const struct index *x)
+{
+    const volatile uint32_t *h = x->seen;
+
+    return h != NULL ? h[5] : 0;
+}
+
 uint32_t index_page_size(const struct index *x)
 {
     const volatile uint16_t *h = x->seen;

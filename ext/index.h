@@ -81,6 +81,7 @@ void index_publish_recovered(struct index *x);
 
 /* Of what SQLite sees; 0 when it is not mapped. */
 uint32_t index_frames(const struct index *x);
+uint32_t index_pages(const struct index *x);
 uint32_t index_page_size(const struct index *x);
 void index_copy(const struct index *x, uint8_t out[INDEX_HEADER]);
 

@@ -227,6 +227,7 @@ static int lock(struct leader_link *g, struct wire_msg *m, int64_t deadline,
     }
     rc = rc == FLO_TIMEOUT ? cancel(g, &c, uptime_ms() + g->grace_ms) : rc;
     if (rc != FLO_OK || c.answer.type != MSG_PEER_GRANT) {
+        g->refused_at = rc == FLO_OK && c.answer.type == MSG_RESULT ? c.answer.result.txid : 0;
         return rc != FLO_OK ? rc : refused(g, &c.answer);
     }
     got = (struct leader_grant){.term = c.answer.peer_grant.term,
@@ -358,6 +359,7 @@ static int send_batch(struct leader_link *g, const struct leader_grant *grant,
     }
     m.propose_all.term = grant->term;
     m.propose_all.grant = grant->grant;
+    m.propose_all.keep = grant->goes_on ? WIRE_KEEP : WIRE_KEEP_NOT;
     m.propose_all.records = (struct wire_blob){all.data, (uint32_t)all.len};
     rc = rc == FLO_OK ? send_request(g, &m) : rc;
     buf_close(&all);
@@ -393,7 +395,7 @@ int leader_link_propose(struct leader_link *g, const struct leader_grant *grant,
                         const struct buf *records, size_t n, int64_t deadline, uint64_t *txid)
 {
     struct record first;
-    bool is_batch = n > 1 && record_decode(records[0].data, records[0].len, &first) == FLO_OK &&
+    bool is_batch = (n > 1 || grant->goes_on) && record_decode(records[0].data, records[0].len, &first) == FLO_OK &&
                     first.n_fragments == 1;
 
     assert(n > 0);

@@ -90,6 +90,7 @@ struct leader_link
     char leader_address[MEMBER_ADDRESS_MAX + 1];
     bool is_excused; /* the leader has refused a lock, but knows of no writer in the way */
     bool is_of_copy; /* the leader has refused a lock because the node itself has the files */
+    uint64_t refused_at; /* the txid that came with the last refusal of a lock */
     uint64_t seen_txid; /* a leader has answered its proposal with WIRE_IS_SEEN; or 0 */
     bool joins;     /* a leader has said ALL_JOIN */
     bool elsewhere; /* this directory's own node is not asked */
@@ -105,6 +106,7 @@ struct leader_grant
 {
     uint64_t term, grant;
     uint64_t txid, checksum; /* what the replica must be at */
+    bool goes_on;            /* the caller's to set: a small proposal does not end it */
 };
 
 struct link_resync_end

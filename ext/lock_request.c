@@ -88,6 +88,7 @@ static int ask_once(struct replicated *r, struct wire_msg *answer, bool *interru
 {
     struct wire_msg m = {.type = MSG_LOCK};
     int64_t now, until;
+    enum writer writer;
     bool is_first = r->fence.fd < 0, is_distant = nodes_are_distant(r);
     bool is_ahead = !is_distant && client_connect_ahead(&r->client);
     int rc = FLO_OK;
@@ -100,12 +101,16 @@ static int ask_once(struct replicated *r, struct wire_msg *answer, bool *interru
         return rc;
     }
     now = uptime_ms();
-    r->asked_to_share = !is_ahead && (is_distant || !is_first) && r->deadline > now && group_possible(r);
+    writer = !is_ahead && (is_distant || !is_first) && r->deadline > now ? group_writer(r) : WRITER_ALONE;
+    r->asked_to_share = writer != WRITER_ALONE;
     m.type = r->asked_to_share ? MSG_SHARE : MSG_LOCK; /* they have the same fields */
     snprintf(m.lock.db, sizeof m.lock.db, "%s", r->db);
     m.lock.timeout_ms = r->deadline > now && r->queuing == QUEUE_ALWAYS
                             ? (uint32_t)(r->deadline - now) : 0;
     m.lock.fresh = r->is_guessing ? WIRE_GUESS : lock_can_retry(r);
+    if (r->asked_to_share && m.lock.fresh) {
+        m.lock.fresh = writer == WRITER_CAREFUL ? WIRE_CAREFUL : WIRE_RIDES;
+    }
     until = m.lock.timeout_ms > 0 ? silent_until(r, now) + ANSWER_SLACK_MS : now + FREE_MS;
     rc = client_send(&r->client, &m);
     if (rc == FLO_OK && is_ahead) {

@@ -223,6 +223,10 @@ int options_pragma(struct replicated *r, char **args)
         show_wal(r);
         return SQLITE_NOTFOUND;
     }
+    if (strcasestr(name, "page_count") != NULL || sqlite3_stricmp(name, "freelist_count") == 0) {
+        r->counts_pages = true;
+        return r->write >= WRITE_CLUSTER && careful_wait(r) != SQLITE_OK ? SQLITE_BUSY_SNAPSHOT : SQLITE_NOTFOUND;
+    }
     if (sqlite3_stricmp(name, "query_only") == 0 && value != NULL) {
         r->is_query_only = switch_of(value) == 1;
     }

@@ -1,4 +1,5 @@
-/* What SQLite's pager keeps to itself: a file's locking mode, and whether its transaction has changed a page.
+/* What SQLite's pager keeps to itself: a file's locking mode, whether its transaction has changed a page, and the
+ * function by which it gets pages.
  *
  * With locking_mode=EXCLUSIVE SQLite would lock everybody else out, the daemon first of
  * all. A PRAGMA is told to the file that it names, and refused there (options.c). But one
@@ -29,6 +30,13 @@ enum { PAGER_WRITER_LOCKED = 2, PAGER_WRITER_CACHEMOD = 3 }; /* of Pager.eState 
 /* From a Pager's file back to the mode, and on to the path; from the mode on to the state. 0: not known. */
 static size_t mode_before, path_behind, state_behind;
 
+/* A Pager begins with a pointer and the mode. From the mode on to its getter: as guessed, and once proved. */
+#define MODE_AT sizeof(void *)
+static size_t guessed_getter, getter_behind;
+static pager_getter *plain_getter;
+static void *scratch_pager;
+static bool was_asked;
+
 static void set_mode(sqlite3 *db, bool exclusive)
 {
     (void)sqlite3_exec(db, exclusive ? "PRAGMA main.locking_mode=exclusive"
@@ -51,6 +59,22 @@ static size_t find_mode(sqlite3 *db, const uint8_t *file)
     return 0;
 }
 
+/* The last word that changes when pages are mapped instead of read. */
+static size_t find_getter(sqlite3 *db, const uint8_t *mode)
+{
+    uint8_t mapped[PAGER_BYTES_MAX];
+    size_t found = 0;
+
+    (void)sqlite3_exec(db, "PRAGMA main.mmap_size=65536", NULL, NULL, NULL); /* after a failure, no word changes */
+    memcpy(mapped, mode, mode_before);
+    (void)sqlite3_exec(db, "PRAGMA main.mmap_size=0", NULL, NULL, NULL);
+    for (size_t at = 0; at + sizeof(void *) <= mode_before; at += sizeof(void *)) {
+        found = memcmp(mapped + at, mode + at, sizeof(void *)) != 0 ? at : found;
+    }
+    memcpy(&plain_getter, mode + found, sizeof plain_getter);
+    return found;
+}
+
 bool pager_learn(void)
 {
     sqlite3 *db = NULL;
@@ -60,6 +84,7 @@ bool pager_learn(void)
         sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, &f) == SQLITE_OK) {
         path_behind = (uintptr_t)sqlite3_db_filename(db, "main") - (uintptr_t)f;
         mode_before = find_mode(db, (const uint8_t *)f);
+        guessed_getter = mode_before != 0 ? find_getter(db, (const uint8_t *)f - mode_before) : 0;
     }
     sqlite3_close(db);
     return mode_before != 0;
@@ -87,6 +112,42 @@ bool pager_learn_state(sqlite3 *scratch)
         }
     }
     return state_behind != 0;
+}
+
+static int marked_getter(void *pager, uint32_t pgno, void **page, int flags)
+{
+    was_asked = was_asked || (pager == scratch_pager && pgno == 2);
+    return plain_getter(pager, pgno, page, flags);
+}
+
+/* The page is in the cache, as all of a database in memory are. */
+bool pager_learn_getter(sqlite3 *scratch)
+{
+    sqlite3_file *f = NULL;
+    pager_getter **getter;
+
+    if (guessed_getter == 0 || sqlite3_file_control(scratch, "main", SQLITE_FCNTL_FILE_POINTER, &f) != SQLITE_OK) {
+        return false;
+    }
+    scratch_pager = (uint8_t *)f - mode_before - MODE_AT;
+    getter = (void *)((uint8_t *)f - mode_before + guessed_getter);
+    if (*getter == plain_getter && plain_getter != NULL) {
+        *getter = marked_getter;
+        (void)sqlite3_exec(scratch, "SELECT * FROM t NOT INDEXED", NULL, NULL, NULL);
+        *getter = plain_getter;
+    }
+    getter_behind = was_asked ? guessed_getter : 0;
+    return was_asked;
+}
+
+pager_getter **pager_getter_of(uint8_t *mode)
+{
+    return mode != NULL && getter_behind != 0 ? (void *)(mode + getter_behind) : NULL;
+}
+
+sqlite3_file *pager_file(void *pager)
+{
+    return (void *)((uint8_t *)pager + MODE_AT + mode_before);
 }
 
 enum pager_changes pager_changes(const uint8_t *mode)

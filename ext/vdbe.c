@@ -8,6 +8,7 @@
  * Meanwhile the kernel checks each pointer before it is followed, so that a wrong guess cannot crash. */
 #include "ext/vdbe.h"
 
+#include <assert.h>
 #include <fcntl.h>
 #include <stdatomic.h>
 #include <stdint.h>
@@ -20,7 +21,6 @@
 #define OWN_MAX 8
 #define OP_BYTES_MAX 64
 
-struct op { uint8_t opcode, operand_type; uint16_t p5; int p1, p2, p3; const void *operand; }; /* VdbeOp */
 struct program { const char *ops; int n_ops; };                            /* SubProgram; also within a Vdbe */
 struct function { int16_t n_args; uint32_t flags; };                       /* FuncDef */
 struct call { void *result; const struct function *function; };            /* sqlite3_context */
@@ -32,6 +32,7 @@ enum operand { OTHER, CALL, FUNCTION, COLLATION, KEY, TABLE, TRIGGER, OPERANDS }
 
 static size_t program_at, op_bytes, result_at, message_at, readonly_bit;
 static uint8_t operand_of[UINT8_MAX + 1], transaction_opcode;
+static char opcode_names[UINT8_MAX + 1][VDBE_NAME_BYTES];
 static const void *own[OWN_MAX]; /* SQLite's collations, and the modules of json_each and json_tree */
 static size_t n_own;
 static bool collects_own;
@@ -79,7 +80,7 @@ static bool is_own_key(const struct key *k)
 }
 
 /* A full-text table counts as the application's: it may call its tokenizer, and runs statements of its own. */
-static bool is_own_operand(const struct op *op)
+static bool is_own_operand(const struct vdbe_op *op)
 {
     const struct call *call = op->operand;
     const struct table *table = op->operand;
@@ -106,7 +107,7 @@ static const struct program *program_of(sqlite3_stmt *s)
     return (const void *)((const char *)s + program_at);
 }
 
-static const struct op *op_of(const struct program *p, int address)
+static const struct vdbe_op *op_of(const struct program *p, int address)
 {
     return (const void *)(p->ops + (size_t)address * op_bytes);
 }
@@ -125,7 +126,7 @@ static bool is_all_own(sqlite3_stmt *s)
     programs[0] = program_of(s);
     for (size_t i = 0; i < n; i++) {
         for (int address = 0; address < programs[i]->n_ops; address++) {
-            const struct op *op = op_of(programs[i], address);
+            const struct vdbe_op *op = op_of(programs[i], address);
             size_t k = 0;
 
             if (operand_of[op->operand_type] == TRIGGER) {
@@ -149,13 +150,24 @@ bool vdbe_calls_application(sqlite3_stmt *s)
     return !is_proved || !is_all_own(s);
 }
 
+const struct vdbe_op *vdbe_op(sqlite3_stmt *s, int address)
+{
+    assert(is_proved && address < program_of(s)->n_ops);
+    return op_of(program_of(s), address);
+}
+
+const char *vdbe_opcode_name(uint8_t opcode)
+{
+    return opcode_names[opcode];
+}
+
 /* P1 is the database, of which 1 is the temporary one. P2 is not 0 for a write. */
 bool vdbe_locks_all(sqlite3_stmt *s)
 {
     bool locks = false;
 
     for (int address = 0; is_proved && address < program_of(s)->n_ops; address++) {
-        const struct op *op = op_of(program_of(s), address);
+        const struct vdbe_op *op = op_of(program_of(s), address);
 
         if (op->opcode == transaction_opcode && op->p1 != 1) {
             if (op->p2 == 0) {
@@ -246,7 +258,7 @@ static sqlite3_stmt *prepare(sqlite3 *db, const char *sql)
 }
 
 /* The first op with this name, if EXPLAIN's rows up to it are what we read in the program. */
-static const struct op *listed_op(sqlite3_stmt *s, const char *name)
+static const struct vdbe_op *listed_op(sqlite3_stmt *s, const char *name)
 {
     enum { OPCODE = 1, P1, P2 };
     const struct program *p = program_of(s);
@@ -273,13 +285,34 @@ static bool find_program(sqlite3_stmt *s)
         n_ops++;
     }
     for (program_at = 0; program_at + sizeof(struct program) <= size; program_at += sizeof(void *)) {
-        for (op_bytes = sizeof(struct op); op_bytes <= OP_BYTES_MAX; op_bytes += sizeof(int)) {
+        for (op_bytes = sizeof(struct vdbe_op); op_bytes <= OP_BYTES_MAX; op_bytes += sizeof(int)) {
             if (program_of(s)->n_ops == n_ops && is_whole(program_of(s)) && listed_op(s, "Halt") != NULL) {
                 return true;
             }
         }
     }
     return false;
+}
+
+/* EXPLAIN names whatever opcode is put into its program. Those below one that exists are all in its table, and the
+ * op "Explain" is among the last. */
+static void learn_names(sqlite3 *db)
+{
+    sqlite3_stmt *s = prepare(db, "EXPLAIN SELECT 1"), *plan = prepare(db, "EXPLAIN QUERY PLAN SELECT v FROM t");
+    uint8_t last = 0;
+
+    for (int i = 0; plan != NULL && i < program_of(plan)->n_ops; i++) {
+        last = op_of(program_of(plan), i)->opcode > last ? op_of(program_of(plan), i)->opcode : last;
+    }
+    for (unsigned opcode = 0; s != NULL && opcode <= last; opcode++) {
+        *(uint8_t *)program_of(s)->ops = (uint8_t)opcode;
+        if (sqlite3_step(s) == SQLITE_ROW && sqlite3_column_text(s, 1) != NULL) {
+            snprintf(opcode_names[opcode], VDBE_NAME_BYTES, "%s", sqlite3_column_text(s, 1));
+        }
+        sqlite3_reset(s);
+    }
+    sqlite3_finalize(s);
+    sqlite3_finalize(plan);
 }
 
 /* Each sample calls the application through one kind of operand, whose number it teaches. */
@@ -294,11 +327,11 @@ static bool prove_programs(sqlite3 *db)
         [TABLE] = {"VOpen", "EXPLAIN SELECT 1 FROM pragma_page_size"},
         [TRIGGER] = {"Program", "EXPLAIN DELETE FROM t"}};
     sqlite3_stmt *s[OPERANDS], *json = prepare(db, "SELECT 1 FROM json_each(0), json_tree(0)");
-    const struct op *transaction;
+    const struct vdbe_op *transaction;
     bool holds = true;
 
     for (int i = OTHER; i < OPERANDS; i++) {
-        const struct op *op;
+        const struct vdbe_op *op;
 
         s[i] = prepare(db, samples[i][1]);
         holds = holds && s[i] != NULL && (i != OTHER || find_program(s[i])) && is_whole(program_of(s[i]));
@@ -393,6 +426,9 @@ bool vdbe_learn(sqlite3 *db, bool is_debug_build)
         close(ends[1]);
     }
     sqlite3_finalize(s);
+    if (holds) {
+        learn_names(db);
+    }
     is_proved = holds;
     return holds && can_mark;
 }

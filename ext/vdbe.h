@@ -2,9 +2,15 @@
 #ifndef FLOTILLA_EXT_VDBE_H
 #define FLOTILLA_EXT_VDBE_H
 
+#include <stdint.h>
+
 #include "ext/host_sqlite.h"
 
 #define VDBE_SCRATCH_TABLE "CREATE TABLE t(v UNIQUE, parent REFERENCES t(v) DEFERRABLE INITIALLY DEFERRED)"
+
+#define VDBE_NAME_BYTES 16
+
+struct vdbe_op { uint8_t opcode, operand_type; uint16_t p5; int p1, p2, p3; const void *operand; }; /* VdbeOp */
 
 /* Once, on a connection with that table and without lookaside memory. False: not everything was proved. */
 bool vdbe_learn(sqlite3 *scratch, bool is_debug_build);
@@ -12,6 +18,15 @@ bool vdbe_learn(sqlite3 *scratch, bool is_debug_build);
 /* Can it call a function, collation or virtual table that is not SQLite's own, even through a trigger?
  * True if that is not known. */
 bool vdbe_calls_application(sqlite3_stmt *s);
+
+/* An instruction of a statement that does not; and its name as EXPLAIN has it, or "". */
+const struct vdbe_op *vdbe_op(sqlite3_stmt *s, int address);
+const char *vdbe_opcode_name(uint8_t opcode);
+
+/* appends.c. Is it an INSERT whose program can be read? s may be NULL. If so: does it add rows to the b-tree with
+ * this root page, and look at none? */
+bool appends_possible(sqlite3_stmt *s);
+bool appends_only(sqlite3_stmt *s, uint32_t root);
 
 /* Does it begin a write transaction on each database that it uses? False if that is not known. */
 bool vdbe_locks_all(sqlite3_stmt *s);

@@ -75,7 +75,12 @@ void leader_handle(struct leader *l, uint32_t from, const struct wire_msg *m);
 /* From this node's own lease: a batch that follows the proposal under way, whose last transaction has
  * that commit id. There is no answer: the lease proposes it again in its turn. Unless FLO_OK is
  * returned, it was not taken. */
-int leader_propose_behind(struct db *db, uint64_t grant, uint64_t commit_id, const struct buf *records);
+int leader_propose_behind(struct db *db, uint64_t grant, uint64_t commit_id, const struct buf *records,
+                          enum wire_keep keep);
+
+/* The records of the one proposal under way, if it is a follower's that this node's clients may write behind
+ * (daemon/writers/ride.c); else NULL. */
+const struct buf *leader_foreign_group(const struct db *db);
 
 /* PARCEL from a guest. */
 void leader_take_parcel(struct leader *l, uint32_t from, const struct wire_msg *m);

@@ -22,6 +22,7 @@
 
 struct node;
 
+#define ONLY_ASKS (UINT64_MAX - 1) /* as the grant: the leader tells the outcome, but does not take it */
 #define NO_GRANT 1 /* no leader gives it: refused if somebody else has the lock */
 #define PROPOSAL_WINDOW 4 /* records under way, of about a MiB each */
 

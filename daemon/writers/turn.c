@@ -152,6 +152,11 @@ void turn_lock(struct turn *t, struct db *db, const struct wire_msg *m)
     t->waited_for = (struct holder){0};
     t->is_noted = false;
     t->shares = m->type == MSG_SHARE;
+    t->rides = t->shares && m->lock.fresh >= WIRE_RIDES;
+    t->is_careful = t->shares && m->lock.fresh == WIRE_CAREFUL;
+    if (l->queue != NULL || l->holders != NULL) {
+        l->crowded_until = t->since + CROWDED_MS;
+    }
     l->in_demand = t->since - l->active_at < IDLE_MS;
     l->quiet = false;
     if (is_reserved) {
@@ -294,11 +299,31 @@ void turns_answer_failed(struct lease *l)
     }
 }
 
+/* A careful transaction that has attached a database commits like one that had the lock alone. Its client has the
+ * fence, and has waited for all that was pending. */
+static void stop_sharing(struct turn *t, uint64_t grant)
+{
+    struct lease *l = t->lease;
+
+    if (l == NULL || l->state != LEASE_LENT || !l->loan.shared || l->loan.stopped || l->loan.grant != grant ||
+        t->list != &l->holders || lease_rules(l)->state != COMMIT_IDLE || lease_baton(l)->txid != l->db->applied.txid) {
+        return;
+    }
+    loan_close(l);
+    while (l->holders != t || t->next != NULL) {
+        turn_leave(l->holders != t ? l->holders : t->next);
+    }
+    l->loan.shared = t->is_awaited = false;
+    l->loan.pid = t->pid;
+    l->overlap = (struct lease_overlap){0};
+}
+
 /* A client whose lock was revoked goes on: nobody may have wanted the lock since. */
 void turn_commit(struct turn *t, const struct wire_msg *m)
 {
     struct lease *l = t->lease;
 
+    stop_sharing(t, m->commit.grant);
     if (!holds_alone(t) || m->commit.grant != l->loan.grant || l->loan.failed ||
         lease_rules(l)->state != COMMIT_IDLE || m->commit.commit_id == 0 ||
         m->commit.header.len != sizeof l->commit.header) {
