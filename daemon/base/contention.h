@@ -23,7 +23,8 @@ struct contention
     } ring[CONTENTION_SECONDS];
 };
 
-/* A transaction was committed. others_wait: it had the lock alone, with clients queued behind it. */
+/* A transaction was committed. others_wait: it had the lock alone, with clients queued behind it; or it
+ * has waited for the pages of pending transactions. */
 void contention_note(struct contention *c, uint64_t now, bool others_wait, uint64_t locked_ms,
                      uint64_t commit_ms);
 

@@ -265,6 +265,17 @@ static bool is_doubtful(const struct lease *l, uint64_t txid)
     return txid <= l->overlap.doubtful_txid || !judges(l, l->loan.grant);
 }
 
+static void note_contention(struct turn *t)
+{
+    struct lease *l = t->lease;
+
+    if (t->last_frame != 0) {
+        contention_note(&l->node->contention, lease_now(l), t->was_blocked || (holds_alone(t) && l->queue != NULL),
+                        t->was_blocked ? 0 : lease_now(l) - l->loan.since, (uv_hrtime() - t->asked_at) / 1000000);
+    }
+    t->was_blocked = t->last_frame == 0 && l->loan.shared && lease_baton(l)->is_blocked;
+}
+
 void turns_answer(struct lease *l, uint64_t txid, int rc)
 {
     struct node *n = l->node;
@@ -278,8 +289,7 @@ void turns_answer(struct lease *l, uint64_t txid, int rc)
             if (l->loan.shared) {
                 gather_answered(&l->gather, &t->pace, lease_now(l));
             }
-            contention_note(&l->node->contention, lease_now(l), holds_alone(t) && l->queue != NULL,
-                            lease_now(l) - l->loan.since, (uv_hrtime() - t->asked_at) / 1000000);
+            note_contention(t);
             answer(t, rc != FLO_OK && is_doubtful(l, t->txid) ? FLO_UNKNOWN : rc);
         }
     }

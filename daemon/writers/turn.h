@@ -54,6 +54,7 @@ struct turn
     /* COMMIT or PENDING */
     uint64_t txid;       /* whose outcome it waits for; 0: none */
     uint32_t last_frame; /* 0: it has only read what others wrote */
+    bool was_blocked;    /* its transaction has waited for pending ones in a statement */
     uint64_t asked_at;   /* uv_hrtime() */
     struct gather_client pace;
 

@@ -76,6 +76,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_first.py \
     tests/cluster/test_program_status.py \
     tests/cluster/test_pipeline.py \
+    tests/cluster/test_careful.py \
     tests/cluster/test_corruption.py \
     tests/cluster/test_refusals.py \
     tests/cluster/test_replaced.py \

@@ -160,6 +160,14 @@ class Worker:
         finally:
             c.set_progress_handler(None, 1)
 
+    def count_progress(self, name, sql):
+        """How often a progress handler is called that is set for this statement alone."""
+        calls = []
+        self.connections[name].set_progress_handler(lambda: calls.append(0), 1)
+        self.sql(name, sql)
+        self.connections[name].set_progress_handler(None, 0)
+        return len(calls)
+
     def begin_reading(self, name, sql):
         """The statement stays open until read_on()."""
         self.cursor = self.connections[name].execute(sql)

@@ -1,0 +1,214 @@
+#!/usr/bin/python3
+"""By default, an explicit transaction begins behind pending ones, and every answer is true of what is committed
+(doc/sql.md)."""
+import signal
+
+import harness
+from harness import SqlError, wait_for
+from test_pipeline import BUSY_SNAPSHOT, RETURNING, PipelineTest
+
+SCHEMA = """CREATE TABLE bill(id INTEGER PRIMARY KEY, paid);
+CREATE TABLE log(id INTEGER PRIMARY KEY, what TEXT NOT NULL, size CHECK (size >= 0));
+CREATE INDEX log_what ON log(what);
+CREATE TABLE shop(id INTEGER PRIMARY KEY AUTOINCREMENT, bill REFERENCES bill DEFERRABLE INITIALLY DEFERRED, v);
+CREATE TABLE item(shop REFERENCES shop DEFERRABLE INITIALLY DEFERRED);
+CREATE TABLE only_one(id INTEGER PRIMARY KEY CHECK (id = 1), v);
+CREATE TABLE part(bill REFERENCES bill);
+CREATE TABLE copied(v);
+CREATE TRIGGER copies BEFORE INSERT ON copied WHEN EXISTS (SELECT 1 FROM copied) BEGIN SELECT RAISE(ABORT, 'no'); END;
+CREATE TABLE quiet(v);
+INSERT INTO bill VALUES (1, 0);
+INSERT INTO quiet VALUES (5);
+WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c WHERE x < 3000)
+INSERT INTO log(what, size) SELECT printf('%099d', x), 1 FROM c"""
+PENDING = ("UPDATE bill SET paid = paid + 1", "INSERT INTO bill(paid) VALUES (7)", "INSERT INTO t VALUES (1)",
+           "INSERT INTO log(what, size) VALUES ('pending', 1)", "INSERT INTO shop(bill) VALUES (1)",
+           "INSERT INTO only_one(v) VALUES (1)", "INSERT INTO copied VALUES (1)", "INSERT INTO item VALUES (1)")
+UNDO = ("DELETE FROM t", "DELETE FROM only_one", "DELETE FROM copied", "DELETE FROM bill WHERE id > 1")
+APPEND = "INSERT INTO log(what, size) VALUES ('own', 1)"
+SPLIT = "INSERT INTO log(what, size) VALUES " + ", ".join(["(printf('own%0900d', 0), 1)"] * 6)
+
+
+class CarefulTest(PipelineTest):
+    def setUp(self):
+        super().setUp()
+        with self.client(self.leader) as c:
+            c.sql("BEGIN")
+            for sql in SCHEMA.split(";\n"):
+                c.sql(sql)
+            c.sql("COMMIT")
+        self.cluster.wait_converged(self.database)
+
+    def writers(self, n, node=None, pipeline=None):
+        clients = [self.client(node or self.leader, timeout=20.0) for _ in range(n)]
+        for c in clients:
+            c.sql("PRAGMA foreign_keys = on")
+            c.sql("INSERT INTO t VALUES (-1)")
+            c.sql("DELETE FROM t WHERE n = -1")
+        return clients
+
+    def begin_behind_pending(self, first, second, halt=None):
+        """The second client has begun, and no majority has the first one's transaction."""
+        wait_for("the end of the other nodes' interest", lambda: all(first.sql(sql) == [] for sql in UNDO))
+        followers = self.cluster.followers()
+        commit = self.behind(first, second, *PENDING)
+        (halt or self.stop)(followers)
+        commit()
+        self.assertTrue(second.has_answer(5), "it waits for the commit before it")
+        second.receive()
+        return followers
+
+    def count(self, what, node=None):
+        return self.client(node or self.leader).one("SELECT count(*) FROM log WHERE what = ?", what)
+
+
+def kill(nodes):
+    for n in nodes:
+        n.kill()
+
+
+class TestAnswers(CarefulTest):
+    def test_other_pages_and_new_rows_need_no_wait(self):
+        a, b = self.writers(2)
+        followers = self.begin_behind_pending(a, b)
+        for sql in ("SELECT v FROM quiet", "UPDATE account SET n = 3", APPEND, APPEND + " RETURNING id",
+                    "INSERT INTO log(what, size) SELECT 'own', v FROM quiet", "INSERT INTO shop(v) VALUES (1) RETURNING id"):
+            b.send("sql", "main", sql, ())
+            self.assertTrue(b.has_answer(5), sql)
+            b.receive()
+        b.send("sql", "main", "COMMIT", ())
+        self.assertFalse(b.has_answer(0.1) or a.has_answer(0), "no majority has them")
+        self.go_on(followers)
+        a.receive()
+        b.receive()
+        self.assertEqual((self.count("pending"), self.count("own")), (1, 3))
+        self.assertEqual(b.one("PRAGMA integrity_check"), "ok")
+
+    def test_whatever_could_show_a_pending_row_waits_for_it(self):
+        cases = (["SELECT paid FROM bill"], ["UPDATE bill SET paid = 0 WHERE paid > 99"],
+                 ["INSERT INTO t VALUES (1)"], ["INSERT OR IGNORE INTO t VALUES (1)"],
+                 ["INSERT INTO part VALUES (2)"], ["INSERT INTO only_one(v) VALUES (2)"],
+                 ["INSERT INTO copied VALUES (2)"], ["INSERT INTO log(id, what) VALUES (9000000, 'own')"],
+                 ["INSERT INTO log(what, size) VALUES ('own', (SELECT count(*) FROM log))"],
+                 [APPEND, "SELECT max(id) FROM log"], [SPLIT, "SELECT count(*) FROM log WHERE what = 'pending'"],
+                 ["INSERT INTO shop(v) VALUES (1)", "SELECT seq FROM sqlite_sequence"],
+                 ["PRAGMA mmap_size = 1000000", "SELECT paid FROM bill"], ["PRAGMA freelist_count"])
+        a, = self.writers(1)
+        for *before, last in cases:
+            with self.subTest(last), self.writers(1)[0] as b:
+                followers = self.begin_behind_pending(a, b)
+                for sql in before:
+                    b.sql(sql)
+                b.send("sql", "main", last, ())
+                has_answered = b.has_answer(0.1)
+                self.go_on(followers)
+                a.receive()
+                try:
+                    b.receive()
+                except SqlError as e:
+                    self.assertEqual(e.code & 0xff, 19, e)
+                b.sql("ROLLBACK")
+                self.assertFalse(has_answered)
+            self.cluster.wait_converged(self.database)
+            self.leader = self.cluster.leader()
+
+    def test_a_row_that_has_moved_to_a_new_page_is_still_pending(self):
+        """A full root is split: all its rows go to new pages."""
+        a, b = self.writers(2)
+        followers = self.begin_behind_pending(a, b)
+        b.sql("INSERT INTO shop(v) VALUES (zeroblob(3000)), (zeroblob(3000))")
+        b.send("sql", "main", "SELECT bill FROM shop WHERE id = 1", ())
+        self.assertFalse(b.has_answer(0.1))
+        self.go_on(followers)
+        self.assertEqual(b.receive(), [(1,)])
+
+    def test_the_applications_progress_handler_keeps_working(self):
+        a, b = self.writers(2)
+        followers = self.begin_behind_pending(a, b)
+        b.sql(APPEND)
+        self.assertGreater(b.call("count_progress", "main", "SELECT sum(n) FROM account"), 0)
+        b.send("count_progress", "main", "SELECT max(id) FROM log")
+        self.assertFalse(b.has_answer(0.1))
+        self.go_on(followers)
+        self.assertGreater(b.receive(), 0)
+
+    def test_a_single_statement_returns_only_committed_rows(self):
+        b, = self.writers(1)
+        self.assert_waits(b, "INSERT INTO t VALUES (1)", RETURNING)
+        self.assertEqual(b.call("read_on"), [(101,)])
+
+    def test_other_files_can_join_in_the_middle(self):
+        other = self.leader.db(self.database + "-other")
+        a, = self.writers(1)
+        a.sql(f"ATTACH '{other}' AS o")
+        a.sql("CREATE TABLE o.u(v)")
+        a.sql("DETACH o")
+        for n, statements in enumerate(([f"ATTACH '{other}' AS o", "INSERT INTO o.u VALUES (1)"],
+                                        ["CREATE TEMP TABLE u AS SELECT 1"]), 1):
+            b, = self.writers(1)
+            followers = self.begin_behind_pending(a, b)
+            for sql in APPEND, *statements:
+                b.sql(sql) if sql == APPEND else (self.go_on(followers), b.sql(sql))
+            a.receive()
+            b.sql("COMMIT")
+            self.assertEqual((b.one("SELECT count(*) FROM u"), self.count("own")), (1, n))
+        self.cluster.wait_converged(self.database)
+        self.cluster.assert_same_bytes(self, self.database)
+
+
+class TestFailures(CarefulTest):
+    def test_a_statement_that_waited_for_a_lost_transaction_fails_and_so_does_commit(self):
+        a, b = self.writers(2)
+        others = self.begin_behind_pending(a, b, kill)
+        b.sql(APPEND)
+        b.send("sql", "main", "SELECT paid FROM bill", ())
+        self.overtake_leader(others)
+        self.assert_sql_fails([BUSY_SNAPSHOT], b.receive)
+        self.assert_sql_fails([BUSY_SNAPSHOT], a.receive)
+        self.assert_sql_fails([BUSY_SNAPSHOT], lambda: b.sql("SELECT v FROM quiet"))
+        self.assert_sql_fails([BUSY_SNAPSHOT], lambda: b.sql("COMMIT"))
+        self.assertEqual(b.sql("SELECT paid, (SELECT count(*) FROM log) FROM bill"), [(0, 3000)])
+        self.assertEqual(b.call("transactions", "main", ["BEGIN IMMEDIATE", APPEND, "COMMIT"], 1), 0)
+
+    def test_a_rollback_behind_a_lost_transaction_succeeds(self):
+        a, b = self.writers(2)
+        others = self.begin_behind_pending(a, b, kill)
+        b.sql(APPEND)
+        self.overtake_leader(others)
+        b.sql("ROLLBACK")
+        self.assert_sql_fails([BUSY_SNAPSHOT], a.receive)
+        self.assertEqual((self.count("pending"), self.count("own")), (0, 0))
+
+    def test_a_statement_that_waits_outlasts_its_daemon(self):
+        a, b = self.writers(2)
+        followers = self.begin_behind_pending(a, b)
+        b.sql(APPEND)
+        b.send("sql", "main", "SELECT paid FROM bill WHERE id = 1", ())
+        self.assertFalse(b.has_answer(0.1))
+        self.leader.kill()
+        self.go_on(followers)
+        self.assertEqual(b.receive(), [(1,)])
+        b.sql("COMMIT")
+        a.receive()
+        self.assertEqual((self.count("pending", followers[0]), self.count("own", followers[0])), (1, 1))
+        self.leader.start()
+        self.cluster.wait_converged(self.database)
+        self.cluster.assert_same_bytes(self, self.database)
+
+    def test_transactions_from_all_nodes_outlast_a_daemon(self):
+        transfer = ["BEGIN IMMEDIATE", APPEND, "UPDATE account SET n = n + 1 WHERE id = 1", "COMMIT"]
+        node = self.cluster.followers()[0]
+        clients = [c for n in self.cluster for c in self.writers(3, n)]
+        for i, c in enumerate(clients):
+            c.send("transactions", "main", transfer if i % 3 == 0 else transfer[:2] + transfer[3:], 200)
+        wait_for("transactions", lambda: self.plain(node).one("SELECT count(*) FROM log") > 3200)
+        node.kill(signal.SIGKILL)
+        self.assertEqual([c.receive(120) for c in clients], [0] * 9)
+        node.start()
+        self.cluster.wait_converged(self.database)
+        self.assertEqual((self.count("own"), self.plain(node).one("SELECT sum(n) FROM account")), (1800, 600))
+        self.cluster.assert_same_bytes(self, self.database)
+
+
+if __name__ == "__main__":
+    harness.main()
