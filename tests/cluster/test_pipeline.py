@@ -329,7 +329,7 @@ class TestSetting(PipelineTest):
         self.go_on(self.begin_behind(b, "INSERT INTO t VALUES (2)"))
         b.sql("COMMIT")
         self.set("no")  # the client hears of it only when it has asked to share the lock
-        self.assert_waits(b, "INSERT INTO t VALUES (3)")
+        self.assert_waits(b, "INSERT INTO t VALUES (3)", RETURNING)
 
     def test_pragma_and_uri_override_it(self):
         self.set("yes")
