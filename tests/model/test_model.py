@@ -10,6 +10,7 @@ FOLDER = pathlib.Path(__file__).resolve().parent
 
 # A part of each assertion, as spin prints it.
 LOST, NOT_REBUILT, STUCK, STALE = "set&members", ".counted", ".last", "published>=write_index"
+CALLED_LOST, WITHOUT_BASE, UNTRUE = "called_lost&is_committed", "base[", "rider_tree"
 
 
 class ModelTest(unittest.TestCase):
@@ -114,6 +115,21 @@ class TestReadLeases(ModelTest):
 
     def test_a_reader_that_joins(self):
         self.assert_holds(READER=3, needs="ONLY_COMMITTED")
+
+
+class TestRides(ModelTest):
+    MODEL, DEFAULTS = "rides.pml", {}
+
+    def test_the_rules_hold(self):
+        self.assertIsNone(self.search())
+
+    def test_each_rule_is_needed(self):
+        for fault, rules in ((CALLED_LOST, "LOOKS_FIRST READY_FIRST ONLY_ASKS GUEST_ONLY_ASKS FRAMES_GO"),
+                             (WITHOUT_BASE, "BEHIND_ITS_BASE"),
+                             (UNTRUE, "WAITS GROUP_COUNTS ROOT_COUNTS FAILS_IF_LOST")):
+            for rule in rules.split():
+                with self.subTest(without=rule):
+                    self.assert_finds(fault, WITHOUT=rule)
 
 
 if __name__ == "__main__":

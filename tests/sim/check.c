@@ -6,8 +6,8 @@
  * call it from check_node, and break it once by hand. It reports with broken(),
  * which ends the process at once, so that no later event hides the failure.
  *
- * What applications see is judged by a counter: every write transaction of
- * theirs adds 1 to meta.n and folds its number into meta.h, so n says which
+ * What applications see is judged by a counter: every transaction of write.c
+ * adds 1 to meta.n and folds its number into meta.h, so n says which
  * position was seen and h whether it is that one's content. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -412,17 +412,17 @@ uint64_t check_offset_get(void)
 /* Acknowledged: some node has applied it from its log. */
 void check_acknowledged(uint64_t n)
 {
-    if (n + offset > txid_max) {
+    if (shelves_txid_of(n) > txid_max) {
         broken("write %llu was acknowledged and is committed nowhere",
                (unsigned long long)n);
     }
-    rebuild_acknowledged(n + offset);
+    rebuild_acknowledged(shelves_txid_of(n));
 }
 
 /* n and h are of one committed state; on one node n does not go back. */
 void check_seen(int i, uint64_t n, uint64_t h, bool plain)
 {
-    if (n + offset > txid_max || n >= SIM_TXIDS) {
+    if (shelves_txid_of(n) > txid_max) {
         broken("node %d: a reader sees %llu, which is not committed", i + 1,
                (unsigned long long)n);
     }
@@ -611,6 +611,7 @@ static void check_file(void *arg)
         broken("node %u: its file cannot be opened", i + 1);
     }
     check_rows((int)i, db);
+    shelves_check_final(db);
     if (query_u64(db, "SELECT sum(amount), 0 FROM bank", &total, &none) != SQLITE_ROW ||
         total != 2000) {
         broken("node %u: the bank has %llu", i + 1, (unsigned long long)total);

@@ -61,6 +61,8 @@ static void extend_chain(const struct record *r, uint64_t index, const struct ra
         newest_txid++;
         deciding_voters = raft_voters(&nodes[sim.cur->node].node->raft.configuration);
         note("entry %llu commits txid %llu", (unsigned long long)index, (unsigned long long)r->txid);
+        shelves_committed(r->txid, r->commit_id);
+        shortcuts_committed(r->txid, r->commit_id);
         sim.counters[COUNT_parcel_committed] += r->parcel_bytes != 0;
         sim.counters[COUNT_fragments_committed] += r->n_fragments > 1;
     }

@@ -4,6 +4,7 @@
 #include "core/error.h"
 #include "daemon/db/db.h"
 #include "tests/sim/script.h"
+#include "tests/sim/shelves.h"
 
 #pragma GCC diagnostic ignored "-Wmissing-field-initializers" /* a step names only what its verb needs */
 
@@ -44,6 +45,20 @@ enum { L = CLIENT(1, 0), M = CLIENT(1, 1), A = CLIENT(2, 0), B = CLIENT(2, 1), C
 #define HASTY(who) {FAIL, who, 1, "wait for readers"}
 /* Too short to pass for a stall. */
 #define NAP(node) {SUSPEND, node, 100}, {PASS, 0, 125}
+/* A's deed is pending for 40 ms, and B's careful transaction has begun behind it. */
+#define BEHIND(deed)                                                                                      \
+    {DISTANCE, 0, 20}, DO(A, shelves_begin, SQLITE_OK), DO(A, deed, SQLITE_OK), GO(A, shelves_commit), \
+        UNTIL("client 2.0 sends PENDING"), DO(B, begin_behind, SQLITE_OK)
+#define CROWD PIPELINE(A), SHARE(B)
+#define REFUSED_BY(node) {FAIL, node, FLO_LOST, "raft_guard_apply"}
+#define DOOMED(deed) DO(B, deed, SQLITE_BUSY_SNAPSHOT)
+#define GIVE_UP DO(B, shelves_roll_back, ANY_RESULT)
+#define FAR WRITE(A), {DISTANCE, 0, 20}, {PASS, 0, 6000}, SHARE(L), SHARE(M), BEGIN(A)
+/* L's statement is written behind A's transaction. */
+#define RIDE GO(L, write_statement), {PASS, 0, 5}, GO(A, write_commit), UNTIL("node 1 appends riders")
+/* The same, but no follower gets these entries, and node 3 will lead next. */
+#define RIDE_UNHEARD {DEAFEN, 2, 9000}, DO(M, side_make, SQLITE_OK), {DEAFEN, 3, 9000}, RIDE, {PASS, 0, 30}
+#define HEAR_AGAIN {DEAFEN, 2, 0}, {DEAFEN, 3, 0}
 
 /* The final checks fail if one of these is committed. */
 #define ONE_PAGE "UPDATE bank SET amount=-1000 WHERE id=0"
@@ -75,6 +90,33 @@ static int attach_side(struct app *a)
     snprintf(sql, sizeof sql, "ATTACH '%s/side.db' AS side", nodes[a->node].dir);
     return sql_run(a->db, sql);
 }
+
+static int begin_behind(struct app *a)
+{
+    return shelves_begin(a) == SQLITE_OK && a->proc->trail.careful_txid != 0 ? SQLITE_OK : SQLITE_ERROR;
+}
+
+#define DEED(name, times, ...)                                \
+    static int name(struct app *a)                            \
+    {                                                         \
+        int rc = SQLITE_OK;                                   \
+                                                              \
+        for (int i = 0; i < (times) && rc == SQLITE_OK; i++) { \
+            rc = shelves_do(a, (struct deed){__VA_ARGS__});   \
+        }                                                     \
+        return rc;                                            \
+    }
+DEED(set_0, 1, SET_SHELF, 0)
+DEED(set_1, 1, SET_SHELF, 1)
+DEED(read_0, 1, READ_SHELF, 0)
+DEED(read_1, 1, READ_SHELF, 1)
+DEED(add_name, 1, ADD_NAME, 0)
+DEED(add_slot, 1, ADD_SLOT, 0)
+DEED(add_note, 1, ADD_NOTE, 5)
+DEED(add_long_note, 1, ADD_NOTE, 0, 200000)
+DEED(add_lower_notes, 10, ADD_NOTE, 0)
+DEED(copy_note, 1, COPY_NOTE, 5)
+DEED(find_note, 1, FIND_NOTES, 5)
 
 static int side_is_good(struct app *a)
 {
@@ -260,6 +302,60 @@ const struct script scripts[] = {
     {"proposal-outlasts-daemon",
      {{PARCELS}, {UNASKED, 2}, BEGIN(A), COMMIT_SENT_A, UNTIL("node 2 parcel_spread"), {DELAY, 2, 2500}, {KILL, 2},
       UNTIL("client 2.0 sends as a guest PARCEL"), {INTERRUPT, A}, {EXPECT, A, ANY_RESULT}, {PASS, 0, 3000}}},
+
+    /* ---- Careful transactions: shelves.c judges their answers ---- */
+    {"careful-commits-behind",
+     {CROWD, BEHIND(add_note), DO(B, set_1, SQLITE_OK), DO(B, add_note, SQLITE_OK), GO(B, shelves_commit),
+      UNTIL("client 2.0 hears ok"), {EXPECT, B, SQLITE_OK}}},
+    {"careful-commits-behind-lost",
+     {CROWD, REFUSED_BY(1), BEHIND(add_note), DO(B, add_note, SQLITE_OK), DOOMED(shelves_commit)}},
+    {"careful-has-only-read",
+     {CROWD, REFUSED_BY(1), BEHIND(set_0), DO(B, read_1, SQLITE_OK), DO(B, shelves_commit, SQLITE_OK)}},
+    {"careful-waits-in-vain",
+     {CROWD, REFUSED_BY(1), BEHIND(set_0), DO(B, read_1, SQLITE_OK), DOOMED(read_0), DOOMED(read_1), GIVE_UP}},
+    {"careful-commits-when-doomed",
+     {CROWD, REFUSED_BY(1), BEHIND(set_0), DO(B, set_1, SQLITE_OK), DOOMED(read_0), DOOMED(shelves_commit)}},
+    {"careful-meets-unique-key", {CROWD, REFUSED_BY(1), BEHIND(add_name), DOOMED(add_name), GIVE_UP}},
+    {"careful-meets-rowid", {CROWD, REFUSED_BY(1), BEHIND(add_slot), DOOMED(add_slot), GIVE_UP}},
+    {"careful-copies-pending-row", {CROWD, REFUSED_BY(1), BEHIND(add_note), DOOMED(copy_note), GIVE_UP}},
+    /* B's rows split the index's last page, and push A's row to a page that A has not written. */
+    {"careful-moves-pending-row",
+     {CROWD, DO(A, shelves_begin, SQLITE_OK), DO(A, add_lower_notes, SQLITE_OK), DO(A, shelves_commit, SQLITE_OK),
+      REFUSED_BY(1), BEHIND(add_note), DO(B, add_lower_notes, SQLITE_OK), DOOMED(find_note), GIVE_UP}},
+    {"careful-counts-pages",
+     {CROWD, REFUSED_BY(1), BEHIND(add_long_note), SQL(B, "PRAGMA page_count", SQLITE_BUSY_SNAPSHOT), GIVE_UP}},
+    {"careful-finishes-others",
+     {CROWD, BEHIND(set_0), DO(B, set_1, SQLITE_OK), {PAUSE, A}, {KILL, 2}, DO(B, read_0, SQLITE_OK),
+      DO(B, shelves_commit, SQLITE_OK), {RESUME, A}, {EXPECT, A, SQLITE_OK}}},
+    {"careful-spills-and-finishes-others",
+     {CROWD, SQL(B, "PRAGMA cache_size=2", SQLITE_OK), BEHIND(set_0), DO(B, add_long_note, SQLITE_OK), {PAUSE, A},
+      {KILL, 2}, DO(B, read_0, ANY_RESULT), DO(B, shelves_commit, ANY_RESULT), {RESUME, A}, {EXPECT, A, SQLITE_OK}}},
+    {"careful-attaches",
+     {SIDE(B), CROWD, BEHIND(set_0), DO(B, set_1, SQLITE_OK), DO(B, attach_side, SQLITE_OK),
+      SQL(B, "CREATE TABLE side.t(v)", SQLITE_OK), DO(B, shelves_commit, SQLITE_OK), JOINT_IS_WHOLE}},
+    /* The temporary table must not outlive the COMMIT that fails. */
+    {"careful-writes-local-table",
+     {CROWD, REFUSED_BY(1), BEHIND(set_0), DO(B, set_1, SQLITE_OK), SQL(B, "CREATE TEMP TABLE t(v)", SQLITE_OK),
+      DOOMED(shelves_commit), SQL(B, "SELECT * FROM t", SQLITE_ERROR)}},
+    {"careful-attaches-without-daemon",
+     {CROWD, BEHIND(set_0), DO(B, set_1, SQLITE_OK), SQL(B, "ATTACH ':memory:' AS x", SQLITE_OK), {PAUSE, A},
+      {KILL, 2}, DO(B, shelves_commit, SQLITE_OK), {RESUME, A}, {EXPECT, A, SQLITE_OK}}},
+
+    /* ---- The leader's clients ride on a follower's group ---- */
+    {"ride-commits", {FAR, RIDE, {EXPECT, A, SQLITE_OK}, {EXPECT, L, SQLITE_OK}}},
+    /* The rider is slow, so the group's commit is the only news of the followers. */
+    {"ride-begins-late",
+     {FAR, GO(A, write_commit), {PASS, 0, 35}, GO(L, write_statement), UNTIL("node 1 rides"), {PAUSE, L},
+      {PASS, 0, 100}, {RESUME, L}, {EXPECT, A, SQLITE_OK}, {EXPECT, L, SQLITE_OK}}},
+    {"ride-loses-its-daemon", {FAR, RIDE, {KILL, 1}, {EXPECT, A, SQLITE_OK}, {EXPECT, L, SQLITE_OK}}},
+    {"ride-group-is-sent-again",
+     {FAR, RIDE_UNHEARD, {KILL, 1}, HEAR_AGAIN, {EXPECT, A, SQLITE_OK}, {EXPECT, L, SQLITE_OK}}},
+    {"ride-group-is-lost-to-guest",
+     {FAR, RIDE_UNHEARD, {PAUSE, L}, {KILL, 1}, REFUSED_BY(3), HEAR_AGAIN, {EXPECT, A, SQLITE_BUSY_SNAPSHOT},
+      {RESUME, L}, {EXPECT, L, SQLITE_OK}}},
+    {"ride-group-is-lost-to-daemon",
+     {FAR, RIDE_UNHEARD, {CUT, 1}, REFUSED_BY(3), HEAR_AGAIN, {EXPECT, A, SQLITE_BUSY_SNAPSHOT}, {MEND},
+      {EXPECT, L, SQLITE_OK}}},
 
     /* ---- A machine that wakes before its network ---- */
     {"leader-wakes",

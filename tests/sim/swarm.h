@@ -15,8 +15,9 @@
     /* ambush.c */                                                                                   \
     X(AMBUSH_GROUP, 80, 50) X(AMBUSH_KILL_AT_GRANT, 70, 12) X(AMBUSH_KILL_AT_COMMIT, 70, 14)         \
     X(AMBUSH_DRAIN, 70, 4) X(AMBUSH_STOP, 70, 24) X(AMBUSH_SLOW_STATEMENT, 50, 40)                   \
-    /* client.c: the first two change the database */                                                \
-    X(WORK_TRANSACTION, 90, 35) X(WORK_STATEMENT, 80, 15) X(WORK_NOTHING, 60, 15)                    \
+    /* client.c: the first three change the database */                                              \
+    X(WORK_TRANSACTION, 90, 30) X(WORK_STATEMENT, 80, 15) X(WORK_SHELVES, 70, 10)                    \
+    X(WORK_NOTHING, 60, 15)                                                                          \
     X(WORK_READ, 100, 10) X(WORK_LINEARIZABLE, 80, 22) X(WORK_WAIT, 70, 10) X(WORK_RESYNC, 60, 1)    \
     X(WORK_CLOSE, 70, 2) X(WORK_TOKEN, 70, 5) X(WORK_SIDE, 50, 15)                                   \
     /* in no group */                                                                                \

@@ -10,6 +10,7 @@
  *
  * Nothing here knows how the extension or the daemon works inside. */
 #include "core/error.h"
+#include "core/fence.h"
 #include "core/frames.h"
 #include "core/read_page.h"
 #include "core/replica.h"
@@ -166,6 +167,8 @@ int __wrap_replica_open_away(struct replica *r, const char *dir, const char *nam
     if (rc == FLO_OK) {
         note_step("takes over", "from its daemon");
         sim.cur->trail.took_over = true;
+        sim.counters[COUNT_guest_met_foreign] +=
+            replica_baton(r) != NULL && replica_baton(r)->foreign_txid > r->position.txid;
         ambush_at(AT_TAKE_OVER);
     }
     return rc;

@@ -130,6 +130,24 @@ static int f_control(sqlite3_file *f, int op, void *arg)
     return of(f)->real->pMethods->xFileControl(of(f)->real, op, arg);
 }
 
+/* SQLite then reads the page. */
+static int f_fetch(sqlite3_file *f, sqlite3_int64 offset, int n, void **out)
+{
+    (void)f;
+    (void)offset;
+    (void)n;
+    *out = NULL;
+    return SQLITE_OK;
+}
+
+static int f_unfetch(sqlite3_file *f, sqlite3_int64 offset, void *page)
+{
+    (void)f;
+    (void)offset;
+    (void)page;
+    return SQLITE_OK;
+}
+
 static int f_sector(sqlite3_file *f)
 {
     return of(f)->real->pMethods->xSectorSize(of(f)->real);
@@ -255,7 +273,7 @@ static int v_time(sqlite3_vfs *v, double *out)
 static void fill_methods(void)
 {
     methods = (sqlite3_io_methods){
-        .iVersion = 2,
+        .iVersion = 3, /* ext/pager.c needs a file that could be mapped */
         .xClose = f_close,
         .xRead = f_read,
         .xWrite = f_write,
@@ -272,6 +290,8 @@ static void fill_methods(void)
         .xShmLock = f_shm_lock,
         .xShmBarrier = f_shm_barrier,
         .xShmUnmap = f_shm_unmap,
+        .xFetch = f_fetch,
+        .xUnfetch = f_unfetch,
     };
 }
 
