@@ -53,11 +53,13 @@ enum { L = CLIENT(1, 0), M = CLIENT(1, 1), A = CLIENT(2, 0), B = CLIENT(2, 1), C
 #define REFUSED_BY(node) {FAIL, node, FLO_LOST, "raft_guard_apply"}
 #define DOOMED(deed) DO(B, deed, SQLITE_BUSY_SNAPSHOT)
 #define GIVE_UP DO(B, shelves_roll_back, ANY_RESULT)
-#define FAR WRITE(A), {DISTANCE, 0, 20}, {PASS, 0, 6000}, SHARE(L), SHARE(M), BEGIN(A)
+/* A has the lock, and shares it: so it will not commit beside its daemon. */
+#define FAR PIPELINE(A), {DISTANCE, 0, 20}, {PASS, 0, 6000}, SHARE(L), SHARE(M), BEGIN(A)
 /* L's statement is written behind A's transaction. */
-#define RIDE GO(L, write_statement), {PASS, 0, 5}, GO(A, write_commit), UNTIL("node 1 appends riders")
+#define RIDE GO(L, write_statement), {PASS, 0, 30}, GO(A, write_commit), UNTIL("node 1 appends riders")
 /* The same, but no follower gets these entries, and node 3 will lead next. */
 #define RIDE_UNHEARD {DEAFEN, 2, 9000}, DO(M, side_make, SQLITE_OK), {DEAFEN, 3, 9000}, RIDE, {PASS, 0, 30}
+#define A_HEARS_LOST {EXPECT, A, SQLITE_BUSY_SNAPSHOT}
 #define HEAR_AGAIN {DEAFEN, 2, 0}, {DEAFEN, 3, 0}
 
 /* The final checks fail if one of these is committed. */
@@ -345,17 +347,25 @@ const struct script scripts[] = {
     {"ride-commits", {FAR, RIDE, {EXPECT, A, SQLITE_OK}, {EXPECT, L, SQLITE_OK}}},
     /* The rider is slow, so the group's commit is the only news of the followers. */
     {"ride-begins-late",
-     {FAR, GO(A, write_commit), {PASS, 0, 35}, GO(L, write_statement), UNTIL("node 1 rides"), {PAUSE, L},
-      {PASS, 0, 100}, {RESUME, L}, {EXPECT, A, SQLITE_OK}, {EXPECT, L, SQLITE_OK}}},
+     {WRITE(A), {DISTANCE, 0, 20}, {PASS, 0, 6000}, SHARE(L), BEGIN(A), GO(A, write_commit), {PASS, 0, 35},
+      GO(L, write_statement), UNTIL("node 1 rides"), {PAUSE, L}, {PASS, 0, 100}, {RESUME, L}, {EXPECT, A, SQLITE_OK},
+      {EXPECT, L, SQLITE_OK}}},
     {"ride-loses-its-daemon", {FAR, RIDE, {KILL, 1}, {EXPECT, A, SQLITE_OK}, {EXPECT, L, SQLITE_OK}}},
     {"ride-group-is-sent-again",
      {FAR, RIDE_UNHEARD, {KILL, 1}, HEAR_AGAIN, {EXPECT, A, SQLITE_OK}, {EXPECT, L, SQLITE_OK}}},
     {"ride-group-is-lost-to-guest",
-     {FAR, RIDE_UNHEARD, {PAUSE, L}, {KILL, 1}, REFUSED_BY(3), HEAR_AGAIN, {EXPECT, A, SQLITE_BUSY_SNAPSHOT},
-      {RESUME, L}, {EXPECT, L, SQLITE_OK}}},
-    {"ride-group-is-lost-to-daemon",
-     {FAR, RIDE_UNHEARD, {CUT, 1}, REFUSED_BY(3), HEAR_AGAIN, {EXPECT, A, SQLITE_BUSY_SNAPSHOT}, {MEND},
+     {FAR, RIDE_UNHEARD, {PAUSE, L}, {KILL, 1}, REFUSED_BY(3), HEAR_AGAIN, A_HEARS_LOST, {RESUME, L},
       {EXPECT, L, SQLITE_OK}}},
+    {"ride-group-is-lost-to-daemon",
+     {FAR, RIDE_UNHEARD, {CUT, 1}, REFUSED_BY(3), HEAR_AGAIN, A_HEARS_LOST, {MEND}, {EXPECT, L, SQLITE_OK}}},
+    /* L gives the riders up. Then the group is committed after all, and M looks for what is pending. */
+    {"ride-group-comes-late",
+     {{CHANGE, 4, MEMBER_ADD}, {CHANGE, 5, MEMBER_ADD}, FAR, DO(L, app_pipeline, SQLITE_OK), GO(L, write_transaction),
+      GO(M, write_statement), {PASS, 0, 30}, {DEAFEN, 2, 150}, {DEAFEN, 3, 150}, {DEAFEN, 4, 150}, {DEAFEN, 5, 150},
+      GO(A, write_commit), UNTIL("node 1 appends riders"), {PASS, 0, 30}, {PAUSE, M}, {PAUSE, 2}, {KILL, 1},
+      {EXPECT, L, SQLITE_BUSY_SNAPSHOT}, {RESUME, 2}, {EXPECT, A, SQLITE_OK}, {RESUME, M}, {PASS, 0, 500},
+      WRITE(C), WRITE(C), {EXPECT, M, SQLITE_OK}},
+     .n_late = 2},
 
     /* ---- A machine that wakes before its network ---- */
     {"leader-wakes",

@@ -63,7 +63,7 @@ struct step
 struct script
 {
     const char *name;
-    struct step steps[48];
+    struct step steps[50];
     unsigned n_late; /* further nodes, which wait to be added */
 };
 extern const struct script scripts[];
