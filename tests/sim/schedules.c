@@ -337,7 +337,8 @@ const struct script scripts[] = {
       SQL(B, "CREATE TABLE side.t(v)", SQLITE_OK), DO(B, shelves_commit, SQLITE_OK), JOINT_IS_WHOLE}},
     {"careful-attaches-behind-lost",
      {SIDE(B), CROWD, REFUSED_BY(1), BEHIND(set_0), DO(B, set_1, SQLITE_OK), DO(B, attach_side, SQLITE_OK),
-      SQL(B, "CREATE TABLE side.t(v)", SQLITE_OK), DOOMED(shelves_commit), SQL(B, "SELECT * FROM side.t", SQLITE_ERROR)}},
+      SQL(B, "CREATE TABLE side.t(v)", SQLITE_OK), DOOMED(shelves_commit),
+      SQL(B, "SELECT * FROM side.t", SQLITE_ERROR)}},
     /* The temporary table must not outlive the COMMIT that fails. */
     {"careful-writes-local-table",
      {CROWD, REFUSED_BY(1), BEHIND(set_0), DO(B, set_1, SQLITE_OK), SQL(B, "CREATE TEMP TABLE t(v)", SQLITE_OK),

@@ -246,7 +246,7 @@ int shelves_commit(struct app *a)
 
     s->fate = fate_of(rc);
     if (s->txid != 0 ? s->fate == FATE_NOT : rc == SQLITE_OK && s->commit_id != 0) {
-        broken("shelving %td is %s", s - all, s->txid != 0 ? "refused and committed" : "acknowledged and not committed");
+        broken("shelving %td is %s", s - all, s->txid != 0 ? "refused and committed" : "acknowledged and lost");
     }
     if (rc == SQLITE_OK && s->txid != 0) {
         acknowledged_txid = s->txid > acknowledged_txid ? s->txid : acknowledged_txid;
