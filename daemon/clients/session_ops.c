@@ -119,10 +119,11 @@ static void check_open(struct session *s, struct db *db)
     }
 }
 
-/* A replica that is out of service may still have all that was committed, and the one that is being adopted has. */
+/* A replica that is out of service may still have all that was committed, and the one that is being adopted has.
+ * So has an empty database, unless the reader would find a dropped one's files in its place. */
 static bool lacks_no_commit(const struct db *db)
 {
-    return db->seed != NULL || db->fsm.txid == 0 ||
+    return db->seed != NULL || (db->fsm.txid == 0 && db_leaving(db->node, db->name) == NULL) ||
            (db->state != DB_IS_OPENING && position_equal(db->applied, db->fsm));
 }
 
