@@ -120,6 +120,12 @@ DEED(add_lower_notes, 10, ADD_NOTE, 0)
 DEED(copy_note, 1, COPY_NOTE, 5)
 DEED(find_note, 1, FIND_NOTES, 5)
 
+static int side_look_fresh(struct app *a)
+{
+    a->side_level = READ_FRESH;
+    return side_look(a);
+}
+
 static int side_is_good(struct app *a)
 {
     return catalog_find(nodes[a->node].node->catalog, "side")->db->state == DB_IS_GOOD ? SQLITE_OK : SQLITE_ERROR;
@@ -435,6 +441,11 @@ const struct script scripts[] = {
       DO(A, side_write, SQLITE_OK), DO(C, side_drop, SQLITE_OK), WRITE(C), DO(C, ask_tokens, SQLITE_OK)}},
     {"creator-reads-dropped",
      {DO(A, side_write, SQLITE_OK), DO(B, side_drop, SQLITE_OK), DO(A, side_look, SQLITE_CANTOPEN)}},
+    /* Node 3 knows of the new, empty database, and still has the old one's files. */
+    {"reader-meets-leaving-files",
+     {SIDE(A), {PASS, 0, 200}, DO(C, side_look_fresh, SQLITE_OK), {SLOW_JOBS, 3, 999}, SIDE(A), GO(A, side_drop),
+      UNTIL("side version 3"), {PASS, 0, 1}, DO(L, side_make, SQLITE_OK), {PASS, 0, 1},
+      DO(C, side_look_fresh, ANY_RESULT)}},
     {"guest-reads-dropped",
      {DO(A, side_write, SQLITE_OK), DO(A, side_write, SQLITE_OK), {KILL, 2}, DO(C, side_drop, SQLITE_OK),
       DO(A, side_look, ANY_RESULT)}},
