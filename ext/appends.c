@@ -25,11 +25,11 @@ static const char *const names[KINDS] = {
     [SKIPS_ORPHANS] = " FkIfZero ",
     [CALLS_TRIGGER] = " Program ",
     [LOOKS_UP] = " NoConflict NotExists NotFound Found ",
-    [COMPUTES] = " Copy SCopy Add Subtract Multiply Divide Concat Cast Eq Ne Lt Le Gt Ge If IfNot IsNull NotNull "
-                 "MustBeInt RealAffinity Function PureFunc InitCoroutine EndCoroutine Yield Once ",
-    [IS_HARMLESS] = " Init Goto Noop Explain Halt HaltIfNull Close IdxInsert IntCopy MemMax MakeRecord Affinity "
-                    "TypeCheck Variable Integer Int64 Real String String8 Blob Null SoftNull FkCounter FkCheck "
-                    "ResultRow CollSeq ",
+    [COMPUTES] = (" Copy SCopy Add Subtract Multiply Divide Concat Cast Eq Ne Lt Le Gt Ge If IfNot IsNull NotNull "
+                  "MustBeInt RealAffinity Function PureFunc InitCoroutine EndCoroutine Yield Once "),
+    [IS_HARMLESS] = (" Init Goto Noop Explain Halt HaltIfNull Close IdxInsert IntCopy MemMax MakeRecord Affinity "
+                     "TypeCheck Variable Integer Int64 Real String String8 Blob Null SoftNull FkCounter FkCheck "
+                     "ResultRow CollSeq "),
 };
 
 static uint8_t kind_of[UINT8_MAX + 1];
