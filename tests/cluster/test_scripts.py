@@ -420,6 +420,8 @@ class TestNodes(ScriptTest):
             sent += 1000
             node.kill(signal.SIGTERM)
             node.start()
+            while (had := len(self.ids())) < sent:  # the limit of an answer is for one commit, not for a thousand
+                wait_for("the next of them", lambda: len(self.ids()) > had)
             self.assertEqual(self.answer(pipe, "SELECT count(*), count(DISTINCT x) FROM t;\n"), f"{sent}|{sent}\n")
             self.cluster.wait_converged(self.database)
 
