@@ -727,7 +727,7 @@ void db_moved(struct db *db)
     count_pending(db);
     backup_moved(db);
     if (was_resynced && db->row != NULL && db->row->needs_txid != 0) {
-        db_sync_if_caught_up(db); /* the node counts again after that, so it goes before the long checkpoint */
+        db_sync_if_caught_up(db); /* this sync lets the node count for commits again, so it precedes the checkpoint */
     }
     upkeep_wal(db);
     db_pump(db);

@@ -44,7 +44,7 @@ struct turn
     bool fresh;               /* it may be answered FLO_STALE */
     bool guesses;             /* WIRE_GUESS */
     bool shares;
-    bool rides, is_careful; /* WIRE_RIDES or WIRE_CAREFUL; the latter */
+    bool rides, is_careful; /* see WIRE_RIDES and WIRE_CAREFUL */
     bool resumes;    /* a first transaction that has had the lock before its INIT */
     bool is_awaited; /* it was told of a shared grant, and has not written yet */
     uint64_t grant;  /* the last one that it was given */
