@@ -284,15 +284,24 @@ int fence_get(const struct fence *f, uint64_t *grant)
 
 /* ---- The baton ------------------------------------------------------------------- */
 
-bool baton_wait(struct baton *b, uint32_t turn, unsigned ms)
+bool baton_wait(_Atomic uint32_t *futex, uint32_t value, unsigned ms)
 {
     struct timespec t = {.tv_sec = ms / 1000, .tv_nsec = (long)(ms % 1000) * 1000000};
 
-    return syscall(SYS_futex, &b->turn, FUTEX_WAIT, turn, &t, NULL, 0) == 0;
+    return syscall(SYS_futex, futex, FUTEX_WAIT, value, &t, NULL, 0) == 0;
 }
 
 void baton_wake(struct baton *b, int n)
 {
     b->turn++;
     (void)syscall(SYS_futex, &b->turn, FUTEX_WAKE, n, NULL, NULL, 0);
+}
+
+void baton_wake_invited(struct baton *b)
+{
+    uint32_t asleep = BATON_ASLEEP;
+
+    if (atomic_compare_exchange_strong(&b->invited, &asleep, BATON_AWAKE)) {
+        (void)syscall(SYS_futex, &b->invited, FUTEX_WAKE, INT32_MAX, NULL, NULL, 0);
+    }
 }

@@ -54,7 +54,7 @@ ssize_t __wrap_recv(int fd, void *data, size_t n, int flags);
 int __wrap_poll(struct pollfd *p, nfds_t n, int ms);
 int __wrap_nanosleep(const struct timespec *t, struct timespec *rest);
 int __wrap_usleep(useconds_t us);
-bool __wrap_baton_wait(struct baton *b, uint32_t turn, unsigned ms);
+bool __wrap_baton_wait(_Atomic uint32_t *futex, uint32_t value, unsigned ms);
 int __wrap_clock_gettime(clockid_t id, struct timespec *t);
 ssize_t __wrap_getrandom(void *data, size_t n, unsigned flags);
 int __wrap_fsync(int fd);
@@ -97,12 +97,12 @@ int __wrap_usleep(useconds_t us)
 }
 
 /* The kernel would wait in real time, in which nobody else runs. */
-bool __wrap_baton_wait(struct baton *b, uint32_t turn, unsigned ms)
+bool __wrap_baton_wait(_Atomic uint32_t *futex, uint32_t value, unsigned ms)
 {
-    for (unsigned i = 0; i < 10 * ms && b->turn == turn; i++) {
+    for (unsigned i = 0; i < 10 * ms && *futex == value; i++) {
         __wrap_usleep(100);
     }
-    return b->turn != turn;
+    return *futex != value;
 }
 
 int __wrap_clock_gettime(clockid_t id, struct timespec *t)

@@ -197,7 +197,7 @@ static void test_baton(void **state)
     assert_int_equal(fence_set(&daemon, 42), FLO_OK);
     assert_int_equal(fence_get(&client, &grant), FLO_OK);
     assert_int_equal(grant, 42);
-    assert_false(baton_wait(client.baton, client.baton->turn + 1, 10000));
+    assert_false(baton_wait(&client.baton->turn, client.baton->turn + 1, 10000));
     fence_close(&client);
     fence_close(&daemon);
 }
