@@ -126,7 +126,7 @@ def requests(d: Database, how: str, ask: Callable[..., float], plain: Client) ->
 
     def once(name: str, sql: str, *values: object, after: Step = lambda: None) -> Case:
         return Case(f"{how}: {name}", lambda: ask(sql, *values), lambda: plain("once", sql, *values) + d.http.empty(),
-                    before=lambda: ask(POINT, 1), after=after)
+                    before=lambda: (ask(POINT, 1), plain("once", POINT, 1)), after=after)
 
     yield Case(f"{how}: point read, {d.name}", lambda: sum(ask(POINT, i) for i in ids),
                lambda: plain("points", ids) + d.http.empty(300), 300, before=lambda: ask(POINT, 1))
