@@ -94,20 +94,4 @@ int scan_next(struct scan *s);
 /* Move to a row that this scan has passed. */
 int scan_seek(struct scan *s, uint32_t pgno, uint32_t cell);
 
-/* Reads up to 9 bytes, and returns the position after them. */
-static inline const uint8_t *btree_varint(const uint8_t *p, uint64_t *out)
-{
-    uint64_t v = 0;
-
-    for (int i = 0; i < 8; i++) {
-        v = v << 7 | (p[i] & 0x7f);
-        if (p[i] < 0x80) {
-            *out = v;
-            return p + i + 1;
-        }
-    }
-    *out = v << 8 | p[8];
-    return p + 9;
-}
-
 #endif

@@ -84,4 +84,20 @@ static inline uint32_t load_u32_be(const void *p)
     return (uint32_t)b[0] << 24 | (uint32_t)b[1] << 16 | (uint32_t)b[2] << 8 | (uint32_t)b[3];
 }
 
+/* SQLite's varint. Reads up to 9 bytes, and returns the position after them. */
+static inline const uint8_t *btree_varint(const uint8_t *p, uint64_t *out)
+{
+    uint64_t v = 0;
+
+    for (int i = 0; i < 8; i++) {
+        v = v << 7 | (p[i] & 0x7f);
+        if (p[i] < 0x80) {
+            *out = v;
+            return p + i + 1;
+        }
+    }
+    *out = v << 8 | p[8];
+    return p + 9;
+}
+
 #endif

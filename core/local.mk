@@ -8,6 +8,7 @@ core_program_sources = core/child.c core/child.h core/mem.c core/mem.h core/sibl
 core_sources = \
     core/address.c core/address.h \
     core/buf.c core/buf.h \
+    core/cells.c core/cells.h \
     core/changes_ask.c core/changes_ask.h core/changes_frame.c core/changes_frame.h \
     core/client.c core/client.h \
     core/clock.c core/clock.h \

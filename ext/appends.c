@@ -9,8 +9,6 @@
 
 #include <pthread.h>
 #include <stdint.h>
-#include <stdio.h>
-#include <string.h>
 
 #include "core/sql_token.h"
 
@@ -36,14 +34,7 @@ static uint8_t kind_of[UINT8_MAX + 1];
 
 static void sort_opcodes(void)
 {
-    for (unsigned opcode = 0; opcode <= UINT8_MAX; opcode++) {
-        char word[VDBE_NAME_BYTES + 2];
-
-        snprintf(word, sizeof word, " %s ", vdbe_opcode_name((uint8_t)opcode));
-        for (unsigned kind = UNKNOWN + 1; kind < KINDS; kind++) {
-            kind_of[opcode] = strstr(names[kind], word) != NULL ? (uint8_t)kind : kind_of[opcode];
-        }
-    }
+    vdbe_sort_opcodes(names, KINDS, kind_of);
 }
 
 bool appends_possible(sqlite3_stmt *s)

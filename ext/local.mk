@@ -14,7 +14,8 @@ extension_sources = \
     ext/fork.c ext/host_sqlite.c ext/host_sqlite.h \
     ext/fresh.c ext/functions.c ext/changes.c \
     ext/leader_link.c ext/leader_link.h ext/leader_link_connect.c ext/leader_link_impl.h \
-    ext/index.c ext/index.h ext/group_commit.c ext/careful.c ext/appends.c \
+    ext/index.c ext/index.h ext/group_commit.c \
+    ext/careful.c ext/appends.c ext/updates.c \
     ext/last_commit.c ext/rerun.c ext/statement.c \
     ext/file_mutex.c ext/join.c \
     ext/joint.c ext/joint.h \

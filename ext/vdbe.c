@@ -156,9 +156,16 @@ const struct vdbe_op *vdbe_op(sqlite3_stmt *s, int address)
     return op_of(program_of(s), address);
 }
 
-const char *vdbe_opcode_name(uint8_t opcode)
+void vdbe_sort_opcodes(const char *const names[], unsigned n_kinds, uint8_t kind_of[UINT8_MAX + 1])
 {
-    return opcode_names[opcode];
+    for (unsigned opcode = 0; opcode <= UINT8_MAX; opcode++) {
+        char word[VDBE_NAME_BYTES + 2];
+
+        snprintf(word, sizeof word, " %.*s ", VDBE_NAME_BYTES - 1, opcode_names[opcode]);
+        for (unsigned kind = 1; kind < n_kinds; kind++) {
+            kind_of[opcode] = strstr(names[kind], word) != NULL ? (uint8_t)kind : kind_of[opcode];
+        }
+    }
 }
 
 /* P1 is the database, of which 1 is the temporary one. P2 is not 0 for a write. */

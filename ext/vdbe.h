@@ -19,14 +19,20 @@ bool vdbe_learn(sqlite3 *scratch, bool is_debug_build);
  * True if that is not known. */
 bool vdbe_calls_application(sqlite3_stmt *s);
 
-/* An instruction of a statement that does not; and its name as EXPLAIN has it, or "". */
+/* An instruction of a statement that does not. */
 const struct vdbe_op *vdbe_op(sqlite3_stmt *s, int address);
-const char *vdbe_opcode_name(uint8_t opcode);
+
+/* names[kind] lists opcodes as EXPLAIN names them, each between blanks. Kind 0 is for all others. */
+void vdbe_sort_opcodes(const char *const names[], unsigned n_kinds, uint8_t kind_of[UINT8_MAX + 1]);
 
 /* appends.c. Is it an INSERT whose program can be read? s may be NULL. If so: does it add rows to the b-tree with
  * this root page, and look at none? */
 bool appends_possible(sqlite3_stmt *s);
 bool appends_only(sqlite3_stmt *s, uint32_t root);
+
+/* updates.c. The same for an UPDATE: does its answer depend only on which rowids that table has? */
+bool updates_possible(sqlite3_stmt *s);
+bool updates_blindly(sqlite3_stmt *s, uint32_t root);
 
 /* Does it begin a write transaction on each database that it uses? False if that is not known. */
 bool vdbe_locks_all(sqlite3_stmt *s);

@@ -7,6 +7,7 @@ import harness
 from harness import SqlError, wait_for
 from test_pipeline import BUSY_SNAPSHOT, RETURNING, PipelineTest
 
+ERROR, INTERRUPT = 1, 9
 SCHEMA = """CREATE TABLE bill(id INTEGER PRIMARY KEY, paid);
 CREATE TABLE log(id INTEGER PRIMARY KEY, what TEXT NOT NULL, size CHECK (size >= 0));
 CREATE INDEX log_what ON log(what);
@@ -17,13 +18,19 @@ CREATE TABLE part(bill REFERENCES bill);
 CREATE TABLE copied(v);
 CREATE TRIGGER copies BEFORE INSERT ON copied WHEN EXISTS (SELECT 1 FROM copied) BEGIN SELECT RAISE(ABORT, 'no'); END;
 CREATE TABLE quiet(v);
+CREATE TABLE counter(id INTEGER PRIMARY KEY, n INT NOT NULL, maybe, stock CHECK (stock >= 0), name UNIQUE);
+CREATE TABLE strict(id INTEGER PRIMARY KEY, n INT) STRICT;
+INSERT INTO counter VALUES (1, 0, 0, 5, 'a'), (2, 0, 0, 5, 'b');
+INSERT INTO strict VALUES (1, 0);
 INSERT INTO bill VALUES (1, 0);
 INSERT INTO quiet VALUES (5);
 WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c WHERE x < 3000)
 INSERT INTO log(what, size) SELECT printf('%099d', x), 1 FROM c"""
 PENDING = ("UPDATE bill SET paid = paid + 1", "INSERT INTO bill(paid) VALUES (7)", "INSERT INTO t VALUES (1)",
            "INSERT INTO log(what, size) VALUES ('pending', 1)", "INSERT INTO shop(bill) VALUES (1)",
-           "INSERT INTO only_one(v) VALUES (1)", "INSERT INTO copied VALUES (1)", "INSERT INTO item VALUES (1)")
+           "INSERT INTO only_one(v) VALUES (1)", "INSERT INTO copied VALUES (1)", "INSERT INTO item VALUES (1)",
+           "UPDATE counter SET n = n + 1 WHERE id = 1", "UPDATE strict SET n = n + 1")
+COUNT = "UPDATE counter SET n = n + 10, maybe = maybe - 1 WHERE id = 1"
 UNDO = ("DELETE FROM t", "DELETE FROM only_one", "DELETE FROM copied", "DELETE FROM bill WHERE id > 1")
 APPEND = "INSERT INTO log(what, size) VALUES ('own', 1)"
 SPLIT = "INSERT INTO log(what, size) VALUES " + ", ".join(["(printf('own%0900d', 0), 1)"] * 6)
@@ -72,7 +79,8 @@ class TestAnswers(CarefulTest):
         a, b = self.writers(2)
         followers = self.begin_behind_pending(a, b)
         for sql in ("SELECT v FROM quiet", "UPDATE account SET n = 3", APPEND, APPEND + " RETURNING id",
-                    "INSERT INTO log(what, size) SELECT 'own', v FROM quiet", "INSERT INTO shop(v) VALUES (1) RETURNING id"):
+                    "INSERT INTO log(what, size) SELECT 'own', v FROM quiet", "INSERT INTO shop(v) VALUES (1) RETURNING id",
+                    COUNT, COUNT, "UPDATE counter SET maybe = 'none' WHERE id = 3"):
             b.send("sql", "main", sql, ())
             self.assertTrue(b.has_answer(5), sql)
             b.receive()
@@ -82,6 +90,7 @@ class TestAnswers(CarefulTest):
         a.receive()
         b.receive()
         self.assertEqual((self.count("pending"), self.count("own")), (1, 3))
+        self.assertEqual(b.sql("SELECT n, maybe FROM counter"), [(21, -2), (0, 0)])
         self.assertEqual(b.one("PRAGMA integrity_check"), "ok")
 
     def test_whatever_could_show_a_pending_row_waits_for_it(self):
@@ -92,7 +101,12 @@ class TestAnswers(CarefulTest):
                  ["INSERT INTO log(what, size) VALUES ('own', (SELECT count(*) FROM log))"],
                  [APPEND, "SELECT max(id) FROM log"], [SPLIT, "SELECT count(*) FROM log WHERE what = 'pending'"],
                  ["INSERT INTO shop(v) VALUES (1)", "SELECT seq FROM sqlite_sequence"],
-                 ["PRAGMA mmap_size = 1000000", "SELECT paid FROM bill"], ["PRAGMA freelist_count"])
+                 ["PRAGMA mmap_size = 1000000", "SELECT paid FROM bill"], ["PRAGMA freelist_count"],
+                 [COUNT + " RETURNING n"], [COUNT + " AND n > 0"], [COUNT + " AND maybe IS NULL"],
+                 [COUNT, "SELECT n FROM counter WHERE id = 1"], ["UPDATE counter SET n = maybe + 1 WHERE id = 1"],
+                 ["UPDATE counter SET stock = stock - n WHERE id = 1"], ["UPDATE counter SET name = n WHERE id = 1"],
+                 ["UPDATE OR IGNORE counter SET n = maybe WHERE id = 1"], ["UPDATE strict SET n = n + 1 WHERE id = 1"],
+                 ["UPDATE bill SET paid = 0 WHERE id = 2"])
         a, = self.writers(1)
         for *before, last in cases:
             with self.subTest(last), self.writers(1)[0] as b:
@@ -178,6 +192,30 @@ class TestFailures(CarefulTest):
         b.sql("ROLLBACK")
         self.assert_sql_fails([BUSY_SNAPSHOT], a.receive)
         self.assertEqual((self.count("pending"), self.count("own")), (0, 0))
+
+    def test_an_interrupt_ends_the_wait_and_the_transaction(self):
+        a, = self.writers(1)
+        for n, (sql, has_daemon) in enumerate((("SELECT paid FROM bill", True), ("DELETE FROM bill", True),
+                                               ("SELECT paid FROM bill", False)), 1):
+            b, = self.writers(1)
+            b.call("obey_interrupts")
+            followers = self.begin_behind_pending(a, b)
+            b.sql(APPEND)
+            b.send("sql", "main", sql, ())
+            self.assertFalse(b.has_answer(0.1))
+            if not has_daemon:
+                self.leader.kill()
+            b.kill(signal.SIGUSR2)
+            self.assert_sql_fails([INTERRUPT], b.receive)
+            self.assert_sql_fails([BUSY_SNAPSHOT, ERROR], lambda c=b: c.sql("COMMIT"))
+            self.assertFalse(a.has_answer(0), "no majority has it")
+            self.go_on(followers)
+            a.receive()
+            self.assertEqual((self.count("pending", followers[0]), self.count("own", followers[0])), (n, 0))
+            self.assertEqual(b.call("transactions", "main", ["BEGIN IMMEDIATE", COUNT, "COMMIT"], 1), 0)
+            if has_daemon:
+                self.cluster.wait_converged(self.database)
+                self.leader = self.cluster.leader()
 
     def test_a_statement_that_waits_outlasts_its_daemon(self):
         a, b = self.writers(2)

@@ -4,6 +4,7 @@
 FUZZ_TARGETS = \
     tests/fuzz/fuzz_access \
     tests/fuzz/fuzz_age \
+    tests/fuzz/fuzz_cells \
     tests/fuzz/fuzz_csv \
     tests/fuzz/fuzz_cursor \
     tests/fuzz/fuzz_differ \
@@ -48,6 +49,7 @@ tests_fuzz_fuzz_entry_SOURCES = tests/fuzz/fuzz_entry.c $(REPLAY)
 tests_fuzz_fuzz_handshake_SOURCES = tests/fuzz/fuzz_handshake.c $(REPLAY)
 tests_fuzz_fuzz_history_SOURCES = tests/fuzz/fuzz_history.c $(REPLAY)
 tests_fuzz_fuzz_http_SOURCES = tests/fuzz/fuzz_http.c tests/unit/http_doubles.h $(REPLAY)
+tests_fuzz_fuzz_cells_SOURCES = tests/fuzz/fuzz_cells.c $(REPLAY)
 tests_fuzz_fuzz_kv_SOURCES = tests/fuzz/fuzz_kv.c $(REPLAY)
 tests_fuzz_fuzz_home_SOURCES = tests/fuzz/fuzz_home.c $(REPLAY)
 tests_fuzz_fuzz_lack_note_SOURCES = tests/fuzz/fuzz_lack_note.c $(REPLAY)

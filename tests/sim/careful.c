@@ -1,6 +1,7 @@
 /* Which way a careful transaction takes (ext/careful.c). shelves.c judges its answers. */
 #include <string.h>
 
+#include "core/cells.h"
 #include "core/error.h"
 #include "ext/internal.h"
 #include "ext/vdbe.h"
@@ -30,6 +31,14 @@ WRAP(bool, appends_only, sqlite3_stmt *s, uint32_t root)
 
     sim.counters[COUNT_careful_appended] += appends;
     return appends;
+}
+
+WRAP(bool, cells_same_rowids, const uint8_t *a, const uint8_t *b, uint32_t size)
+{
+    bool is_same = __real_cells_same_rowids(a, b, size);
+
+    sim.counters[COUNT_careful_updated] += is_same;
+    return is_same;
 }
 
 WRAP(int, commit_await_earlier, struct replicated *r)

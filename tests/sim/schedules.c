@@ -45,6 +45,9 @@ enum { L = CLIENT(1, 0), M = CLIENT(1, 1), A = CLIENT(2, 0), B = CLIENT(2, 1), C
 #define HASTY(who) {FAIL, who, 1, "wait for readers"}
 /* Too short to pass for a stall. */
 #define NAP(node) {SUSPEND, node, 100}, {PASS, 0, 125}
+#define TWO_SLOTS \
+    DO(A, shelves_begin, SQLITE_OK), DO(A, add_slot, SQLITE_OK), DO(A, add_other_slot, SQLITE_OK), DO(A, shelves_commit, SQLITE_OK)
+
 /* A's deed is pending for 40 ms, and B's careful transaction has begun behind it. */
 #define BEHIND(deed)                                                                                      \
     {DISTANCE, 0, 20}, DO(A, shelves_begin, SQLITE_OK), DO(A, deed, SQLITE_OK), GO(A, shelves_commit), \
@@ -114,6 +117,11 @@ DEED(read_0, 1, READ_SHELF, 0)
 DEED(read_1, 1, READ_SHELF, 1)
 DEED(add_name, 1, ADD_NAME, 0)
 DEED(add_slot, 1, ADD_SLOT, 0)
+DEED(add_other_slot, 1, ADD_SLOT, 1)
+DEED(drop_slot, 1, DROP_SLOT, 0)
+DEED(bump_slot, 1, BUMP_SLOT, 0, 3000)
+DEED(bump_other_slot, 1, BUMP_SLOT, 1, 3000)
+DEED(read_slot, 1, READ_SLOT, 0)
 DEED(add_note, 1, ADD_NOTE, 5)
 DEED(add_long_note, 1, ADD_NOTE, 0, 200000)
 DEED(add_lower_notes, 10, ADD_NOTE, 0)
@@ -330,6 +338,13 @@ const struct script scripts[] = {
     {"careful-moves-pending-row",
      {CROWD, DO(A, shelves_begin, SQLITE_OK), DO(A, add_lower_notes, SQLITE_OK), DO(A, shelves_commit, SQLITE_OK),
       REFUSED_BY(1), BEHIND(add_note), DO(B, add_lower_notes, SQLITE_OK), DOOMED(find_note), GIVE_UP}},
+    {"careful-updates-blindly",
+     {CROWD, TWO_SLOTS, BEHIND(bump_slot), DO(B, bump_slot, SQLITE_OK), DO(B, shelves_commit, SQLITE_OK),
+      {EXPECT, A, SQLITE_OK}}},
+    {"careful-updates-new-row", {CROWD, REFUSED_BY(1), BEHIND(add_slot), DOOMED(bump_slot), GIVE_UP}},
+    {"careful-updates-deleted-row", {CROWD, TWO_SLOTS, REFUSED_BY(1), BEHIND(drop_slot), DOOMED(bump_slot), GIVE_UP}},
+    {"careful-moves-updated-row",
+     {CROWD, TWO_SLOTS, REFUSED_BY(1), BEHIND(bump_slot), DO(B, bump_other_slot, SQLITE_OK), DOOMED(read_slot), GIVE_UP}},
     {"careful-counts-pages",
      {CROWD, REFUSED_BY(1), BEHIND(add_long_note), SQL(B, "PRAGMA page_count", SQLITE_BUSY_SNAPSHOT), GIVE_UP}},
     {"careful-finishes-others",

@@ -2,7 +2,7 @@
  *
  *   shelf   each row has a page of its own
  *   notes   all append to it, and to its index; both split often
- *   names   a UNIQUE column; slots: a rowid that the application gives
+ *   names   a UNIQUE column; slots: a rowid that the application gives, and a counter in rows that grow
  *
  * The model is the content of these tables at each txid, as the log implies it. The invariants:
  *
@@ -23,12 +23,12 @@ const char shelves_schema[] =
     "CREATE TABLE notes(id INTEGER PRIMARY KEY, tag, pad, body);"
     "CREATE INDEX by_tag ON notes(tag, pad);"
     "CREATE TABLE names(name UNIQUE);"
-    "CREATE TABLE slots(id INTEGER PRIMARY KEY);"
+    "CREATE TABLE slots(id INTEGER PRIMARY KEY, v NOT NULL DEFAULT 1, pad);"
     "WITH RECURSIVE i(x) AS (SELECT 0 UNION ALL SELECT x+1 FROM i WHERE x<5)"
     "  INSERT INTO shelf SELECT x, 0, zeroblob(2500) FROM i";
 
-/* ?1 is the key, ?2 the transaction's number, ?3 a length. A query answers with its value, any other statement with
- * its count of changes. */
+/* ?1 is the key, ?2 the transaction's number, ?3 a length, ?4 as many bytes. A query answers with its value, any
+ * other statement with its count of changes. */
 static const struct
 {
     const char *sql;
@@ -41,19 +41,21 @@ static const struct
     [DROP_NOTES] = {"DELETE FROM notes WHERE tag=?1", 1},
     [ADD_NAME] = {"INSERT INTO names VALUES(?1)", 1},
     [DROP_NAME] = {"DELETE FROM names WHERE name=?1", 1},
-    [ADD_SLOT] = {"INSERT OR IGNORE INTO slots VALUES(?1)", 1},
+    [ADD_SLOT] = {"INSERT OR IGNORE INTO slots(id) VALUES(?1)", 2},
     [DROP_SLOT] = {"DELETE FROM slots WHERE id=?1", 1},
+    [BUMP_SLOT] = {"UPDATE slots SET v=v+1, pad=?4 WHERE id=?1", 5},
     [READ_SHELF] = {"SELECT v FROM shelf WHERE id=?1", 4},
     [FIND_NOTES] = {"SELECT count(*) FROM notes WHERE tag=?1", 2},
     [COUNT_NOTES] = {"SELECT count(*) FROM notes NOT INDEXED", 1},
     [READ_META] = {"SELECT n FROM meta", 1},
+    [READ_SLOT] = {"SELECT total(v) FROM slots WHERE id=?1", 2},
 };
 
 struct content
 {
     uint32_t others; /* how many transactions so far were not of this file */
-    uint32_t shelf[KEYS], notes[KEYS];
-    bool names[KEYS], slots[KEYS];
+    uint32_t shelf[KEYS], notes[KEYS], slots[KEYS];
+    bool names[KEYS];
 };
 
 static struct shelving
@@ -103,8 +105,13 @@ static int64_t perform(struct content *c, struct deed d, uint32_t id)
             return n;
         case ADD_NAME: return put(&c->names[d.key], true) ? 1 : REFUSED;
         case DROP_NAME: return put(&c->names[d.key], false);
-        case ADD_SLOT: return put(&c->slots[d.key], true);
-        case DROP_SLOT: return put(&c->slots[d.key], false);
+        case ADD_SLOT:
+        case BUMP_SLOT:
+        case DROP_SLOT:
+            n = (c->slots[d.key] == 0) == (d.kind == ADD_SLOT);
+            c->slots[d.key] = d.kind == DROP_SLOT ? 0 : c->slots[d.key] + (uint32_t)n;
+            return n;
+        case READ_SLOT: return c->slots[d.key];
         case READ_SHELF: return c->shelf[d.key];
         case FIND_NOTES: return c->notes[d.key];
         case READ_META: return (int64_t)(c->others - check_offset_get());
@@ -179,6 +186,7 @@ static int execute(sqlite3 *db, struct deed d, unsigned id, int64_t *answer)
         sqlite3_bind_int64(s, 1, d.key);
         sqlite3_bind_int64(s, 2, id);
         sqlite3_bind_int64(s, 3, d.bytes);
+        sqlite3_bind_zeroblob(s, 4, (int)d.bytes);
         rc = sqlite3_step(s);
     }
     *answer = rc == SQLITE_ROW ? sqlite3_column_int64(s, 0) : rc == SQLITE_DONE ? sqlite3_changes(db) : REFUSED;
@@ -306,7 +314,7 @@ int shelves_write(struct app *a)
 
 void shelves_check_final(sqlite3 *db)
 {
-    static const char *const probes[] = {"count(*) FROM names WHERE name", "count(*) FROM slots WHERE id",
+    static const char *const probes[] = {"count(*) FROM names WHERE name", "total(v) FROM slots WHERE id",
                                          "v FROM shelf WHERE id", "count(*) FROM notes WHERE tag"};
     const struct content *c = &contents[newest_txid];
 
