@@ -121,6 +121,13 @@ int commit_code_interrupted(struct replicated *r, int code)
     return (code & 0xff) == SQLITE_BUSY && lock_busy_timeout(r) < 0 ? SQLITE_INTERRUPT : code;
 }
 
+bool commit_stops_waiting(struct replicated *r)
+{
+    const struct transaction *t = &r->txn;
+
+    return t->writer == WRITER_CAREFUL && t->last_frame == 0 && (t->careful.is_doomed || lock_busy_timeout(r) < 0);
+}
+
 static int count(struct replicated *r, int code)
 {
     r->commit_is_unknown = code == FLOTILLA_SQLITE_UNKNOWN;
@@ -368,6 +375,10 @@ static int find_outcome(struct replicated *r, enum way first)
     begin_search(r, &s, first);
     while (r->txn.commit.state != COMMIT_DECIDED) {
         search(r, &s);
+        if (r->txn.commit.state != COMMIT_DECIDED && commit_stops_waiting(r)) {
+            client_disconnect(&r->client); /* the daemon takes one request at a time */
+            commit_give_up(&r->txn.commit, FLO_BUSY);
+        }
     }
     explain(r, &s, r->txn.commit.outcome);
     return r->txn.commit.outcome;

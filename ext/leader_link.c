@@ -444,7 +444,7 @@ int leader_link_outcome(struct leader_link *g, const char *db, uint64_t txid, ui
             }
         }
         left = deadline - uptime_ms();
-        if (left <= 0) {
+        if (left <= 0 || leader_link_is_interrupted(g)) {
             return FLO_UNKNOWN;
         }
         sleep_ms(left < OUTCOME_MS ? (int)left : OUTCOME_MS);
