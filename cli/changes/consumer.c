@@ -10,7 +10,6 @@
 #include "cli/login.h"
 #include "core/buf.h"
 #include "core/error.h"
-#include "core/json_text.h"
 
 #define SILENCE_MS 25000 /* two heartbeats are missing */
 #define AGAIN_MS 250
@@ -91,7 +90,7 @@ static bool only_confirms_end(const struct consumer *c, json_t *event)
 /* r->line has an event, or all of an error. */
 static void take_line(struct request *r)
 {
-    json_t *event = json_text_read((char *)r->line.data, r->line.len, 0, NULL);
+    json_t *event = json_loadb((char *)r->line.data, r->line.len, 0, NULL);
     const char *cursor = json_text(event, "cursor", "");
     struct consumer *c = r->consumer;
 

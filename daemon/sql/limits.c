@@ -8,7 +8,6 @@
 #include <jansson.h>
 #include <stddef.h>
 
-#include "core/json_text.h"
 
 #define VFS_NAME "flotilla-limits"
 #define BLOCK_WORDS 16000
@@ -175,7 +174,7 @@ json_t *sql_limits_parse(struct wire_blob text, size_t flags, json_error_t *erro
     json_t *v;
 
     is_parsing = true;
-    v = json_text_read((const char *)text.data, text.len, flags, error);
+    v = json_loadb((const char *)text.data, text.len, flags, error);
     is_parsing = false;
     return v;
 }
