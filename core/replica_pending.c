@@ -130,7 +130,8 @@ static int write_salts(struct replica *r)
     return sqlite_error(rc, wal);
 }
 
-/* Without a daemon nobody knows whether a client that was killed had got so far. */
+/* Without a daemon nobody knows whether a client that was killed had got so far. A transaction that is open behind
+ * these frames has found them entered, and this would remove the frames that it has spilled. */
 static int enter_frames(struct replica *r)
 {
     const struct collected *c = &r->impl->col;
@@ -176,7 +177,7 @@ int replica_publish_pending(struct replica *r)
     int rc = FLO_INVALID;
 
     if (r->impl->col.valid && r->impl->col.pending.batch.n > 0) {
-        rc = r->impl->away ? enter_frames(r) : FLO_OK;
+        rc = r->impl->away && !r->has_open_writer ? enter_frames(r) : FLO_OK;
     }
     if (rc == FLO_OK) {
         rc = write_salts(r);

@@ -352,7 +352,7 @@ const struct script scripts[] = {
       DO(B, shelves_commit, SQLITE_OK), {RESUME, A}, {EXPECT, A, SQLITE_OK}}},
     {"careful-spills-and-finishes-others",
      {CROWD, SQL(B, "PRAGMA cache_size=2", SQLITE_OK), BEHIND(set_0), DO(B, add_long_note, SQLITE_OK), {PAUSE, A},
-      {KILL, 2}, DO(B, read_0, ANY_RESULT), DO(B, shelves_commit, ANY_RESULT), {RESUME, A}, {EXPECT, A, SQLITE_OK}}},
+      {KILL, 2}, DO(B, read_0, SQLITE_OK), DO(B, shelves_commit, SQLITE_OK), {RESUME, A}, {EXPECT, A, SQLITE_OK}}},
     {"careful-attaches",
      {SIDE(B), CROWD, BEHIND(set_0), DO(B, set_1, SQLITE_OK), DO(B, attach_side, SQLITE_OK),
       SQL(B, "CREATE TABLE side.t(v)", SQLITE_OK), DO(B, shelves_commit, SQLITE_OK), JOINT_IS_WHOLE}},
