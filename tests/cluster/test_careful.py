@@ -233,6 +233,43 @@ class TestFailures(CarefulTest):
         self.cluster.wait_converged(self.database)
         self.cluster.assert_same_bytes(self, self.database)
 
+    def test_spilled_rows_stay_while_their_transaction_finishes_the_earlier_ones(self):
+        with self.client(self.leader) as c:
+            c.sql("CREATE TABLE big AS SELECT 0 AS v, zeroblob(3000) FROM log LIMIT 200")
+        for n, waits in enumerate(("SELECT paid FROM bill", "CREATE TEMP TABLE u AS SELECT 1"), 1):
+            self.cluster.wait_converged(self.database)
+            self.leader = self.cluster.leader()
+            a, b = self.writers(2)
+            b.sql("PRAGMA cache_size = 10")
+            followers = self.begin_behind_pending(a, b)
+            b.sql("UPDATE big SET v = v + 1")
+            self.leader.kill()
+            self.go_on(followers)
+            b.sql(waits)
+            self.assertEqual(b.one("SELECT sum(v) FROM big"), 200 * n)
+            b.sql("COMMIT")
+            a.receive()
+            self.leader.start()
+            self.cluster.wait_converged(self.database)
+            self.assertEqual([self.plain(node).one("SELECT sum(v) FROM big") for node in self.cluster], [200 * n] * 3)
+            self.cluster.assert_same_bytes(self, self.database)
+
+    def test_no_part_of_a_statement_that_waited_in_vain_stays_in_another_file(self):
+        a, b = self.writers(2)
+        b.sql("CREATE TEMP TABLE u(v)")
+        self.overtake_leader(self.begin_behind_pending(a, b, kill))
+        with self.assertRaisesRegex(SqlError, "database is locked") as caught:
+            b.sql("INSERT INTO u SELECT id FROM log NOT INDEXED")
+        self.assertEqual(caught.exception.code, BUSY_SNAPSHOT)
+        self.assert_sql_fails([BUSY_SNAPSHOT, ERROR], lambda: b.sql("COMMIT"))
+        self.assertEqual(b.one("SELECT count(*) FROM u"), 0)
+
+    def test_a_check_behind_a_lost_transaction_reports_no_damage(self):
+        a, b = self.writers(2)
+        self.overtake_leader(self.begin_behind_pending(a, b, kill))
+        for sql in "PRAGMA integrity_check", "PRAGMA quick_check", "SELECT * FROM pragma_quick_check":
+            self.assert_sql_fails([BUSY_SNAPSHOT, BUSY_SNAPSHOT & 0xff], lambda s=sql: b.sql(s))
+
     def test_transactions_from_all_nodes_outlast_a_daemon(self):
         transfer = ["BEGIN IMMEDIATE", APPEND, "UPDATE account SET n = n + 1 WHERE id = 1", "COMMIT"]
         node = self.cluster.followers()[0]
