@@ -157,9 +157,10 @@ static int run_statement(struct sql_slot *k, const json_t *stmt, struct result *
 
 /* ---- Batches --------------------------------------------------------------------------------- */
 
-/* 1 or 0; -1 if it is no condition on the n steps before. succeeded: which of them have; NULL only
- * checks the form. */
-static int evaluate(const struct sql_slot *k, const json_t *c, size_t n, const bool *succeeded)
+enum step_end { STEP_SKIPPED, STEP_OK, STEP_ERROR };
+
+/* 1 or 0; -1 if it is no condition on the n steps before. Without their ends, it only checks the form. */
+static int evaluate(const struct sql_slot *k, const json_t *c, size_t n, const enum step_end *ends)
 {
     const json_t *list = json_object_get(c, "conds"), *step = json_object_get(c, "step");
     int v;
@@ -168,10 +169,10 @@ static int evaluate(const struct sql_slot *k, const json_t *c, size_t n, const b
         double i = json_is_number(step) ? json_number_value(step) : -1;
 
         return i < 0 || i >= (double)n ? -1
-                                       : (succeeded != NULL && succeeded[(size_t)i]) == is(c, "ok");
+                                       : ends != NULL && ends[(size_t)i] == (is(c, "ok") ? STEP_OK : STEP_ERROR);
     }
     if (is(c, "not")) {
-        v = evaluate(k, json_object_get(c, "cond"), n, succeeded);
+        v = evaluate(k, json_object_get(c, "cond"), n, ends);
         return v < 0 ? v : !v;
     }
     if (!json_is_array(list) || !(is(c, "and") || is(c, "or"))) {
@@ -179,7 +180,7 @@ static int evaluate(const struct sql_slot *k, const json_t *c, size_t n, const b
     }
     v = is(c, "and");
     for (size_t i = 0; v >= 0 && i < json_array_size(list); i++) {
-        int one = evaluate(k, json_array_get(list, i), n, succeeded);
+        int one = evaluate(k, json_array_get(list, i), n, ends);
 
         v = one < 0 ? one : is(c, "and") ? v && one : v || one;
     }
@@ -207,12 +208,12 @@ static int check_batch(struct sql_slot *k, const json_t *batch)
 
 /* A pipeline's batch has a list of results and one of errors, each with a member for every step. A
  * cursor, which has no errors buffer, has lines for the steps that were run. */
-static int run_step(struct sql_slot *k, const json_t *step, size_t i, bool *succeeded,
+static int run_step(struct sql_slot *k, const json_t *step, size_t i, enum step_end *ends,
                     struct buf *errors)
 {
     const json_t *condition = member(step, "condition");
     struct result r = {.as_lines = errors == NULL, .step = i};
-    bool runs = condition == NULL || evaluate(k, condition, i, succeeded) == 1;
+    bool runs = condition == NULL || evaluate(k, condition, i, ends) == 1;
     char before[80] = "";
     size_t mark;
     int rc;
@@ -226,7 +227,7 @@ static int run_step(struct sql_slot *k, const json_t *step, size_t i, bool *succ
     if (rc != SQLITE_OK && sql_ends_attempt(k, rc)) {
         return rc;
     }
-    succeeded[i] = runs && rc == SQLITE_OK;
+    ends[i] = !runs ? STEP_SKIPPED : rc == SQLITE_OK ? STEP_OK : STEP_ERROR;
     if (errors == NULL && rc != SQLITE_OK) {
         snprintf(before, sizeof before, "{\"type\":\"step_error\",\"step\":%zu,\"error\":", i);
         put_error(k, mark, before, &k->body, rc);
@@ -236,20 +237,20 @@ static int run_step(struct sql_slot *k, const json_t *step, size_t i, bool *succ
     } else if (errors != NULL) {
         sql_printed(k, buf_append(errors, &",null"[i == 0], i == 0 ? 4 : 5));
     }
-    sql_put(k, errors != NULL && !succeeded[i] ? "null" : "");
+    sql_put(k, errors != NULL && ends[i] != STEP_OK ? "null" : "");
     return SQLITE_OK;
 }
 
 static int run_steps(struct sql_slot *k, const json_t *batch, struct buf *errors)
 {
     const json_t *steps = json_object_get(batch, "steps");
-    bool *succeeded = calloc(json_array_size(steps) + 1, sizeof *succeeded);
-    int rc = succeeded != NULL ? SQLITE_OK : SQLITE_NOMEM;
+    enum step_end *ends = calloc(json_array_size(steps) + 1, sizeof *ends);
+    int rc = ends != NULL ? SQLITE_OK : SQLITE_NOMEM;
 
     for (size_t i = 0; rc == SQLITE_OK && i < json_array_size(steps); i++) {
-        rc = run_step(k, json_array_get(steps, i), i, succeeded, errors);
+        rc = run_step(k, json_array_get(steps, i), i, ends, errors);
     }
-    free(succeeded);
+    free(ends);
     return rc;
 }
 

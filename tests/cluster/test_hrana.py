@@ -247,7 +247,8 @@ class TestProtocol(HranaTest):
         lines = self.stream().cursor(
             step("INSERT INTO t VALUES (5, 1) RETURNING id"), step("SELECT nonsense"),
             step("BEGIN", {"type": "and", "conds": [ok, failed, auto]}), step("SELECT 1", auto),
-            step("SELECT 2", {"type": "or", "conds": [auto, {"type": "not", "cond": auto}]}))
+            step("SELECT 2", {"type": "or", "conds": [auto, {"type": "not", "cond": auto}]}),
+            step("SELECT 'a skipped step has no error'", {"type": "error", "step": 3}))
         self.assertEqual([(line["type"], line.get("step")) for line in lines], [
             ("step_begin", 0), ("row", None), ("step_end", None), ("step_error", 1), ("step_begin", 2),
             ("step_end", None), ("step_begin", 4), ("row", None), ("step_end", None),
