@@ -261,12 +261,21 @@ static void learn_columns(struct import *im, json_t *rows)
 
 /* ---- Rows ------------------------------------------------------------------------------------ */
 
-/* A NUL is char(0), since a cast from bytes depends on the database's encoding. */
+/* A NUL is char(0), since a cast from bytes depends on the database's encoding. The text is cut near its middle,
+ * because SQLite limits the depth of an expression. */
 static void put_text(struct buf *to, const char *p, size_t n)
 {
-    for (size_t i = 0; i <= n; i += strnlen(p + i, n - i) + 1) {
-        put(to, sql_format("%s'%.*q'", i > 0 ? "||char(0)||" : "", (int)(n - i), p + i));
+    const char *nul = memchr(p + n / 2, 0, n - n / 2);
+
+    nul = nul != nullptr ? nul : memrchr(p, 0, n / 2);
+    if (nul == nullptr) {
+        put(to, sql_format("'%.*q'", (int)n, p));
+        return;
     }
+    put_text(to, p, (size_t)(nul - p));
+    put(to, format("||char(0)||("));
+    put_text(to, nul + 1, (size_t)(p + n - nul - 1));
+    put(to, format(")"));
 }
 
 /* Where semicolons separate the fields, 1.234 is often a thousand and more. */

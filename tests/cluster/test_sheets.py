@@ -205,6 +205,12 @@ class TestMeaning(ScriptTest):
             query = "SELECT " + ",".join(f"typeof({name}), {name}" for name in names) + " FROM "
             self.assertEqual(self.rows(query + "b"), self.rows(query + "a"), types)
 
+    def test_a_text_may_have_thousands_of_nuls(self):
+        self.feed("CREATE TABLE a(x TEXT); CREATE TABLE b(x TEXT);"
+                  f"INSERT INTO a VALUES (CAST(X'{'00' * 3000 + 'c3a900' * 3000}' AS TEXT)), (char(0));")
+        self.feed(f".import {self.file('a.csv', self.feed('SELECT * FROM a', '-o', 'csv').stdout)} b")
+        self.assertEqual(self.rows("SELECT hex(x) FROM b"), self.rows("SELECT hex(x) FROM a"))
+
     def test_a_nul_survives_in_a_database_of_utf16(self):
         self.database = f"{self.files.name}-utf16"
         in_shell(self.files / "16.db", "PRAGMA encoding = 'UTF-16le'; CREATE TABLE a(x TEXT); CREATE TABLE b(x TEXT);")
