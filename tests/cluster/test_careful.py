@@ -184,6 +184,24 @@ class TestFailures(CarefulTest):
         self.assertEqual(b.sql("SELECT paid, (SELECT count(*) FROM log) FROM bill"), [(0, 3000)])
         self.assertEqual(b.call("transactions", "main", ["BEGIN IMMEDIATE", APPEND, "COMMIT"], 1), 0)
 
+    def test_an_update_that_changes_nothing_in_a_lost_row_is_lost_with_it(self):
+        other = self.leader.db(self.database + "-other")
+        with self.client(self.leader, self.database + "-other") as c:
+            c.sql("CREATE TABLE u(v)")
+        for more in [], [f"ATTACH '{other}' AS o", "INSERT INTO o.u VALUES (1)"]:
+            self.cluster.wait_converged(self.database)
+            self.leader = self.cluster.leader()
+            a, b = self.writers(2)
+            a.sql("DELETE FROM t")
+            others = self.begin_behind_pending(a, b, kill)
+            b.sql("UPDATE counter SET n = 1 WHERE id = 1")
+            self.overtake_leader(others)
+            self.assert_sql_fails([BUSY_SNAPSHOT], a.receive)
+            for sql in more:
+                b.sql(sql)
+            self.assert_sql_fails([BUSY_SNAPSHOT], lambda c=b: c.sql("COMMIT"))
+        self.assertEqual(b.sql("SELECT sum(n), (SELECT count(*) FROM o.u) FROM counter"), [(0, 0)])
+
     def test_a_rollback_behind_a_lost_transaction_succeeds(self):
         a, b = self.writers(2)
         others = self.begin_behind_pending(a, b, kill)

@@ -121,6 +121,7 @@ DEED(add_other_slot, 1, ADD_SLOT, 1)
 DEED(drop_slot, 1, DROP_SLOT, 0)
 DEED(bump_slot, 1, BUMP_SLOT, 0, 3000)
 DEED(bump_other_slot, 1, BUMP_SLOT, 1, 3000)
+DEED(flag_slot, 1, FLAG_SLOT, 0)
 DEED(read_slot, 1, READ_SLOT, 0)
 DEED(add_note, 1, ADD_NOTE, 5)
 DEED(add_long_note, 1, ADD_NOTE, 0, 200000)
@@ -341,6 +342,8 @@ const struct script scripts[] = {
     {"careful-updates-blindly",
      {CROWD, TWO_SLOTS, BEHIND(bump_slot), DO(B, bump_slot, SQLITE_OK), DO(B, shelves_commit, SQLITE_OK),
       {EXPECT, A, SQLITE_OK}}},
+    {"careful-repeats-lost-update",
+     {CROWD, TWO_SLOTS, REFUSED_BY(1), BEHIND(flag_slot), DO(B, flag_slot, SQLITE_OK), DOOMED(shelves_commit)}},
     {"careful-updates-new-row", {CROWD, REFUSED_BY(1), BEHIND(add_slot), DOOMED(bump_slot), GIVE_UP}},
     {"careful-updates-deleted-row", {CROWD, TWO_SLOTS, REFUSED_BY(1), BEHIND(drop_slot), DOOMED(bump_slot), GIVE_UP}},
     {"careful-moves-updated-row",

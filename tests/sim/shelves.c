@@ -13,6 +13,7 @@
 #include "tests/sim/shelves.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #define KEYS 6
 #define DEEDS_MAX 16
@@ -44,6 +45,7 @@ static const struct
     [ADD_SLOT] = {"INSERT OR IGNORE INTO slots(id) VALUES(?1)", 2},
     [DROP_SLOT] = {"DELETE FROM slots WHERE id=?1", 1},
     [BUMP_SLOT] = {"UPDATE slots SET v=v+1, pad=?4 WHERE id=?1", 5},
+    [FLAG_SLOT] = {"UPDATE slots SET v=7 WHERE id=?1", 3},
     [READ_SHELF] = {"SELECT v FROM shelf WHERE id=?1", 4},
     [FIND_NOTES] = {"SELECT count(*) FROM notes WHERE tag=?1", 2},
     [COUNT_NOTES] = {"SELECT count(*) FROM notes NOT INDEXED", 1},
@@ -111,6 +113,10 @@ static int64_t perform(struct content *c, struct deed d, uint32_t id)
             n = (c->slots[d.key] == 0) == (d.kind == ADD_SLOT);
             c->slots[d.key] = d.kind == DROP_SLOT ? 0 : c->slots[d.key] + (uint32_t)n;
             return n;
+        case FLAG_SLOT:
+            n = c->slots[d.key] != 0;
+            c->slots[d.key] = n ? 7 : 0;
+            return n;
         case READ_SLOT: return c->slots[d.key];
         case READ_SHELF: return c->shelf[d.key];
         case FIND_NOTES: return c->notes[d.key];
@@ -134,12 +140,13 @@ static bool explains(struct content *c, const struct shelving *s)
     return i == s->n;
 }
 
-static void check_answers(const struct shelving *s)
+/* SQLite writes no page if a row stays as it is. Such a transaction is in no log, so it must change nothing. */
+static void check_answers(const struct shelving *s, bool is_over)
 {
     for (uint64_t txid = newest_txid; txid >= s->must_see; txid--) {
         struct content c = contents[txid];
 
-        if (explains(&c, s)) {
+        if (explains(&c, s) && (!is_over || memcmp(c.slots, contents[txid].slots, sizeof c.slots) == 0)) {
             return;
         }
     }
@@ -229,7 +236,7 @@ int shelves_do(struct app *a, struct deed d)
     }
     if (rc == SQLITE_OK && !a->pipelines) {
         sim.counters[COUNT_careful_answered_early] += a->proc->trail.careful_txid > newest_txid;
-        check_answers(s);
+        check_answers(s, false);
     }
     return rc;
 }
@@ -260,7 +267,7 @@ int shelves_commit(struct app *a)
         acknowledged_txid = s->txid > acknowledged_txid ? s->txid : acknowledged_txid;
         rebuild_acknowledged(s->txid);
     } else if (rc == SQLITE_OK && s->n > 0) {
-        check_answers(s);
+        check_answers(s, true);
     }
     return end(a, rc);
 }
