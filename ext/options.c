@@ -205,7 +205,6 @@ static void show_wal(struct replicated *r)
 int options_pragma(struct replicated *r, char **args)
 {
     const char *name = args[1], *value = args[2];
-    bool counts_pages = strcasestr(name, "page_count") != NULL || sqlite3_stricmp(name, "freelist_count") == 0;
 
     if (sqlite3_stricmp(name, "journal_mode") == 0) {
         show_wal(r);
@@ -224,9 +223,8 @@ int options_pragma(struct replicated *r, char **args)
         show_wal(r);
         return SQLITE_NOTFOUND;
     }
-    /* A check would report a page that it has waited for in vain as damage. */
-    if (counts_pages || sqlite3_stricmp(name, "integrity_check") == 0 || sqlite3_stricmp(name, "quick_check") == 0) {
-        r->counts_pages = r->counts_pages || counts_pages;
+    if (strcasestr(name, "page_count") != NULL || sqlite3_stricmp(name, "freelist_count") == 0) {
+        r->counts_pages = true;
         return r->write >= WRITE_CLUSTER && careful_wait(r) != SQLITE_OK ? SQLITE_BUSY_SNAPSHOT : SQLITE_NOTFOUND;
     }
     if (sqlite3_stricmp(name, "query_only") == 0 && value != NULL) {

@@ -158,6 +158,15 @@ enum pager_changes pager_changes(const uint8_t *mode)
     return mode[state_behind] >= PAGER_WRITER_CACHEMOD ? PAGER_CHANGED : PAGER_UNCHANGED;
 }
 
+/* As SQLite's first change does in WAL mode. If no page is dirty at COMMIT, SQLite then writes page 1. */
+bool pager_mark_changed(uint8_t *mode)
+{
+    if (pager_changes(mode) == PAGER_UNCHANGED && mode[state_behind] == PAGER_WRITER_LOCKED) {
+        mode[state_behind] = PAGER_WRITER_CACHEMOD;
+    }
+    return pager_changes(mode) == PAGER_CHANGED;
+}
+
 uint8_t *pager_locking_mode(sqlite3_file *f, const char *path)
 {
     bool is_known = mode_before != 0 && (uintptr_t)path - (uintptr_t)f == path_behind;

@@ -1,7 +1,10 @@
 #!/usr/bin/python3
 """By default, an explicit transaction begins behind pending ones, and every answer is true of what is committed
 (doc/sql.md)."""
+import contextlib
 import signal
+import sqlite3
+import tempfile
 
 import harness
 from harness import SqlError, wait_for
@@ -54,11 +57,11 @@ class CarefulTest(PipelineTest):
             c.sql("DELETE FROM t WHERE n = -1")
         return clients
 
-    def begin_behind_pending(self, first, second, halt=None):
+    def begin_behind_pending(self, first, second, halt=None, pending=PENDING):
         """The second client has begun, and no majority has the first one's transaction."""
         wait_for("the end of the other nodes' interest", lambda: all(first.sql(sql) == [] for sql in UNDO))
         followers = self.cluster.followers()
-        commit = self.behind(first, second, *PENDING)
+        commit = self.behind(first, second, *pending)
         (halt or self.stop)(followers)
         commit()
         self.assertTrue(second.has_answer(5), "it waits for the commit before it")
@@ -136,6 +139,44 @@ class TestAnswers(CarefulTest):
         self.go_on(followers)
         self.assertEqual(b.receive(), [(1,)])
 
+    def test_an_update_that_changes_nothing_in_a_pending_row_commits_behind_it(self):
+        a, b = self.writers(2)
+        followers = self.begin_behind_pending(a, b)
+        b.sql("UPDATE counter SET n = 1 WHERE id = 1")
+        b.send("sql", "main", "COMMIT", ())
+        self.assertFalse(b.has_answer(0.1))
+        self.go_on(followers)
+        a.receive()
+        b.receive()
+        self.cluster.wait_converged(self.database)
+        self.assertEqual(self.plain(followers[0]).sql("SELECT sum(n), (SELECT * FROM pragma_quick_check) FROM counter"), [(1, "ok")])
+        self.cluster.assert_same_bytes(self, self.database)
+
+    def test_a_new_table_does_not_pass_for_the_old_owner_of_its_page(self):
+        """Its root is a free page that still points to what is now another table's leaf."""
+        fill = "INSERT INTO %s SELECT id, 0, zeroblob(3000) FROM log LIMIT %d"
+        c = self.client(self.leader)
+        for sql in ("PRAGMA secure_delete = off", "CREATE TABLE src(id INTEGER PRIMARY KEY, v, b)",
+                    "CREATE TABLE old(id INTEGER PRIMARY KEY, v, b)", fill % ("old", 600)):
+            c.sql(sql)
+        inner = c.sql("SELECT pageno FROM dbstat WHERE name = 'old' AND pagetype = 'internal' AND path != '/'")
+        for sql in "DROP TABLE old", fill % ("src", 10), "BEGIN":
+            c.sql(sql)
+        for i in range(700):
+            c.sql(f"CREATE TABLE p{i}(v)")
+            if c.sql(f"SELECT rootpage FROM sqlite_schema WHERE name = 'p{i}'")[0] in inner:
+                break
+        for sql in "ROLLBACK", "BEGIN", *(f"CREATE TABLE p{k}(v)" for k in range(i)), "COMMIT":
+            c.sql(sql)
+        a, b = self.writers(2)
+        followers = self.begin_behind_pending(a, b, pending=["UPDATE src SET v = 1 WHERE id = 2"])
+        b.sql("CREATE TABLE copy(id, v)")
+        self.assertIn(b.sql("SELECT rootpage FROM sqlite_schema WHERE name = 'copy'")[0], inner)
+        b.send("sql", "main", "INSERT INTO copy SELECT id, v FROM src", ())
+        self.assertFalse(b.has_answer(0.1))
+        self.go_on(followers)
+        b.receive()
+
     def test_the_applications_progress_handler_keeps_working(self):
         a, b = self.writers(2)
         followers = self.begin_behind_pending(a, b)
@@ -188,7 +229,10 @@ class TestFailures(CarefulTest):
         other = self.leader.db(self.database + "-other")
         with self.client(self.leader, self.database + "-other") as c:
             c.sql("CREATE TABLE u(v)")
-        for more in [], [f"ATTACH '{other}' AS o", "INSERT INTO o.u VALUES (1)"]:
+        local = self.enterContext(tempfile.TemporaryDirectory()) + "/local.db"
+        with contextlib.closing(sqlite3.connect(local)) as c:
+            c.executescript("PRAGMA journal_mode = wal; CREATE TABLE u(v)")
+        for path in None, other, local:
             self.cluster.wait_converged(self.database)
             self.leader = self.cluster.leader()
             a, b = self.writers(2)
@@ -197,10 +241,11 @@ class TestFailures(CarefulTest):
             b.sql("UPDATE counter SET n = 1 WHERE id = 1")
             self.overtake_leader(others)
             self.assert_sql_fails([BUSY_SNAPSHOT], a.receive)
-            for sql in more:
-                b.sql(sql)
+            b.sql(f"ATTACH '{path}' AS o" if path else "SELECT 1")
+            b.sql("INSERT INTO o.u VALUES (1)" if path else "SELECT 1")
             self.assert_sql_fails([BUSY_SNAPSHOT], lambda c=b: c.sql("COMMIT"))
-        self.assertEqual(b.sql("SELECT sum(n), (SELECT count(*) FROM o.u) FROM counter"), [(0, 0)])
+            self.assertEqual(b.one("SELECT sum(n) FROM counter"), 0)
+            self.assertEqual(b.one("SELECT count(*) FROM o.u" if path else "SELECT 0"), 0)
 
     def test_a_rollback_behind_a_lost_transaction_succeeds(self):
         a, b = self.writers(2)
@@ -286,7 +331,7 @@ class TestFailures(CarefulTest):
         a, b = self.writers(2)
         self.overtake_leader(self.begin_behind_pending(a, b, kill))
         for sql in "PRAGMA integrity_check", "PRAGMA quick_check", "SELECT * FROM pragma_quick_check":
-            self.assert_sql_fails([BUSY_SNAPSHOT, BUSY_SNAPSHOT & 0xff], lambda s=sql: b.sql(s))
+            self.assert_sql_fails([BUSY_SNAPSHOT, INTERRUPT], lambda s=sql: b.sql(s))
 
     def test_transactions_from_all_nodes_outlast_a_daemon(self):
         transfer = ["BEGIN IMMEDIATE", APPEND, "UPDATE account SET n = n + 1 WHERE id = 1", "COMMIT"]
