@@ -1,4 +1,4 @@
-/* Questions about the pages of b-trees, in SQLite's file format. The bytes may be anything; not those of page 1. */
+/* Questions about the pages of b-trees, in SQLite's file format. A page may be damaged, but must not be page 1. */
 #ifndef FLOTILLA_CELLS_H
 #define FLOTILLA_CELLS_H
 

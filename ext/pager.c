@@ -158,7 +158,7 @@ enum pager_changes pager_changes(const uint8_t *mode)
     return mode[state_behind] >= PAGER_WRITER_CACHEMOD ? PAGER_CHANGED : PAGER_UNCHANGED;
 }
 
-/* As SQLite's first change does in WAL mode. If no page is dirty at COMMIT, SQLite then writes page 1. */
+/* Puts the pager in the state that follows a first change. If no page is dirty at COMMIT, SQLite then writes page 1. */
 bool pager_mark_changed(uint8_t *mode)
 {
     if (pager_changes(mode) == PAGER_UNCHANGED && mode[state_behind] == PAGER_WRITER_LOCKED) {

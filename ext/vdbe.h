@@ -30,7 +30,8 @@ void vdbe_sort_opcodes(const char *const names[], unsigned n_kinds, uint8_t kind
 bool appends_possible(sqlite3_stmt *s);
 bool appends_only(sqlite3_stmt *s, uint32_t root);
 
-/* updates.c. The same for an UPDATE: does its answer depend only on which rowids that table has? */
+/* updates.c. Is it an UPDATE whose program can be read? If so: does its answer depend only on which rowids the table
+ * with this root page has? */
 bool updates_possible(sqlite3_stmt *s);
 bool updates_blindly(sqlite3_stmt *s, uint32_t root);
 

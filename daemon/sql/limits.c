@@ -8,7 +8,6 @@
 #include <jansson.h>
 #include <stddef.h>
 
-
 #define VFS_NAME "flotilla-limits"
 #define BLOCK_WORDS 16000
 #define MIB(n) ((sqlite3_int64)(n) << 20)
