@@ -17,7 +17,7 @@ ARG DEB_BUILD_OPTIONS=noautodbgsym
 # For --version, since .git stays outside: --build-arg COMMIT=$(build-aux/commit)
 ARG COMMIT=
 RUN test -z "$COMMIT" || echo "$COMMIT" >.commit
-RUN dpkg-buildpackage --build=binary --no-sign
+RUN cp -r packaging/debian . && dpkg-buildpackage --build=binary --no-sign
 
 # The package stays in /packages, for applications that have a base image of their own.
 FROM debian:${DEBIAN}-slim AS extension

@@ -38,10 +38,10 @@ include daemon/local.mk
 include attack/local.mk
 include runner/local.mk
 include cli/local.mk
-include npm/local.mk
+include packaging/npm/local.mk
 include doc/local.mk
-include debian/local.mk
-include tarball/local.mk
+include packaging/debian/local.mk
+include packaging/tarball/local.mk
 include bench/local.mk
 include tests/local.mk
 

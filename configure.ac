@@ -63,7 +63,7 @@ AC_SUBST([SANITIZE_PRELOAD])
 
 dnl ---- What it needs -------------------------------------------------------
 
-dnl debian/control names the same versions.
+dnl packaging/debian/control names the same versions.
 dnl FLO_NEED(PREFIX, MODULE, [VERSION]): notes what is missing, so that one run names all of it.
 flo_missing=
 flo_lacks() { flo_missing="$flo_missing$as_nl  $1"; }

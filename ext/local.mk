@@ -31,7 +31,7 @@ extension_sources = \
     ext/vfs.c \
     ext/vtab.c \
     ext/walfile.c
-# npm/install.js compiles core/ and ext/ in the same way. package.json leaves out some files of core/ that
+# packaging/npm/install.js compiles core/ and ext/ in the same way. package.json leaves out some files of core/ that
 # only the programs use.
 ext_flotilla_so_SOURCES = $(extension_sources) \
     $(core_sources)

@@ -7,7 +7,7 @@ import re
 import unittest
 
 SOURCE = pathlib.Path(os.environ.get("TEST_SRCDIR", pathlib.Path(__file__).parents[2])).resolve()
-PAGES = [SOURCE / "README.md", SOURCE / "SECURITY.md", SOURCE / "CHANGELOG.md", SOURCE / "npm/README.md",
+PAGES = [SOURCE / "README.md", SOURCE / "SECURITY.md", SOURCE / "CHANGELOG.md", SOURCE / "packaging/npm/README.md",
          *sorted(SOURCE.glob("doc/*.md"))]
 CODE = "archive attack cli core daemon ext history runner trust".split()
 

@@ -67,7 +67,7 @@ def clone():
     """A copy of the sources: npm compiles in the folder that it links to."""
     folder = pathlib.Path(harness.make_directory()) / "clone"
     built = shutil.ignore_patterns("*.o", "*.so", "*.a", ".deps", ".dirstamp", "__pycache__")
-    for name in "build-aux", "core", "ext", "npm", "doc":
+    for name in "build-aux", "core", "ext", "packaging/npm", "doc":
         shutil.copytree(harness.SOURCE / name, folder / name, ignore=built)
     for name in "package.json", "README.md", "LICENSE", "configure.ac", ".gitignore":
         shutil.copy(harness.SOURCE / name, folder)
@@ -83,11 +83,11 @@ def tarball():
 
 def with_debian_package(version):
     """dpkg's database with a package in it that has the extension; and no compiler."""
-    succeed(["node", "npm/install.js"], clone())
+    succeed(["node", "packaging/npm/install.js"], clone())
     dpkg = pathlib.Path(harness.make_directory())
     for folder in "info", "updates":
         (dpkg / folder).mkdir()
-    shutil.copy(clone() / "npm/flotilla.so", dpkg)
+    shutil.copy(clone() / "packaging/npm/flotilla.so", dpkg)
     (dpkg / "info" / "flotilla-x.list").write_text(f"{dpkg}/flotilla.so\n")
     (dpkg / "status").write_text(
         "Package: flotilla-x\nStatus: install ok installed\nArchitecture: all\n"
@@ -171,8 +171,8 @@ class TestInstall(unittest.TestCase):
         with tarfile.open(tarball()) as packed:
             files = {n.removeprefix("package/") for n in packed.getnames()}
         others = {f for f in files if not re.fullmatch(r"(core|ext)/\w+\.[ch]", f)}
-        self.assertEqual(others, {"package.json", "README.md", "LICENSE", "build-aux/compiler", "npm/README.md",
-                                  "npm/index.js", "npm/index.d.ts", "npm/install.js"})
+        self.assertEqual(others, {"package.json", "README.md", "LICENSE", "build-aux/compiler", "packaging/npm/README.md",
+                                  "packaging/npm/index.js", "packaging/npm/index.d.ts", "packaging/npm/install.js"})
         self.install(tarball())
         self.assertLess(tarball().stat().st_size, 300_000)
 
@@ -185,7 +185,7 @@ class TestInstall(unittest.TestCase):
                         ["-c", "user.name=t", "-c", "user.email=t@t", "commit", "--quiet", "-m", "t"]):
             succeed(["git", *command], folder)
         project = self.install(f"git+file://{folder}", env)
-        self.assertEqual((project / "node_modules/flotilla/npm/flotilla.so").readlink(),
+        self.assertEqual((project / "node_modules/flotilla/packaging/npm/flotilla.so").readlink(),
                          pathlib.Path(env["DPKG_ADMINDIR"]) / "flotilla.so")
 
     def assert_asks_for(self, packages, env):
@@ -200,7 +200,7 @@ class TestInstall(unittest.TestCase):
 
     def test_says_how_to_make_an_extension_that_was_not_built(self):
         project = new_project()
-        shutil.copy(harness.SOURCE / "npm/index.js", project)
+        shutil.copy(harness.SOURCE / "packaging/npm/index.js", project)
         done = run(["node", "-e", "require('./index.js').load({})"], project)
         self.assertIn(f"{project}/flotilla.so is missing. To make it: npm rebuild flotilla", done.stderr)
 
@@ -277,7 +277,7 @@ class TestExamples(harness.ClusterTest):
         self.follow("README.md")
 
     def test_the_readme_of_the_package(self):
-        self.follow("npm/README.md")
+        self.follow("packaging/npm/README.md")
 
 
 if __name__ == "__main__":

@@ -61,7 +61,7 @@ class Tarball:
         return pathlib.Path(GLIBCS, f"glibc-{version}/{self.arch}-conda-linux-gnu/sysroot")
 
     def make_root(self):
-        run(SOURCE / "tarball/unpack-debian", self.work / "debian", *self.packages)
+        run(SOURCE / "packaging/tarball/unpack-debian", self.work / "debian", *self.packages)
         shutil.copy(self.work / "debian/bin/busybox", self.root / "bin")
         shutil.copy(HERE / "tarball_job.sh", self.root)
         (self.root / "init").write_text(INIT)

@@ -1,5 +1,5 @@
 "use strict";
-// What npm runs at installation: puts the extension at npm/flotilla.so. That is a link to the
+// What npm runs at installation: puts the extension at packaging/npm/flotilla.so. That is a link to the
 // one of the Debian package if it is of this version, or else compiled from core/ and ext/.
 //
 // npm runs this up to three times for one installation, so what is newer than its sources stays.
@@ -7,9 +7,9 @@ const { spawnSync } = require("node:child_process");
 const fs = require("node:fs");
 const path = require("node:path");
 
-const { version } = require("../package.json");
+const { version } = require("../../package.json");
 
-const OUTPUT = "npm/flotilla.so";
+const OUTPUT = "packaging/npm/flotilla.so";
 const COMPILERS = process.env.CC ? [process.env.CC] : [];
 const CFLAGS = (process.env.CFLAGS || "-O2").split(" ");
 
@@ -83,7 +83,7 @@ function compile(sources, output) {
   }
 }
 
-process.chdir(path.dirname(__dirname));
+process.chdir(path.join(__dirname, "../.."));
 const sources = listSources();
 const installed = findInstalled();
 if (installed || !isCurrent(sources)) {
