@@ -42,7 +42,6 @@ include packaging/npm/local.mk
 include doc/local.mk
 include packaging/debian/local.mk
 include packaging/tarball/local.mk
-include bench/local.mk
 include tests/local.mk
 
 # What --version prints. The file is written only when that changes, and only two sources include it.

@@ -107,7 +107,7 @@ dnl Only the tests need it.
 PKG_CHECK_MODULES([CMOCKA], [cmocka >= 1.1], [],
   [AC_MSG_NOTICE([no cmocka, so 'make check' will fail: run build-aux/install-packages --tests])])
 
-dnl Only bench/peers has a use for these: the server of one peer, and the
+dnl Only tests/bench/peers has a use for these: the server of one peer, and the
 dnl protocol of another. The product neither needs nor uses them.
 PKG_CHECK_MODULES([NGHTTP2], [libnghttp2], [have_nghttp2=yes], [have_nghttp2=no])
 AM_CONDITIONAL([HAVE_NGHTTP2], [test "$have_nghttp2" = yes])

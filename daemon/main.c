@@ -77,7 +77,7 @@ static int start_failed(int rc, const char *why)
 /* Records of a megabyte come and go. glibc would raise its threshold for
  * mapping such blocks with the first one freed, put the next ones on the heap,
  * and keep what they leave there: 110 to 130 MB instead of 75 with a database
- * of 1 GB (bench/run --big). A fixed threshold gives them back at once. */
+ * of 1 GB (tests/bench/run --big). A fixed threshold gives them back at once. */
 static void bound_heap(void)
 {
 #ifdef __GLIBC__

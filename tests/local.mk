@@ -19,6 +19,7 @@ include tests/sqlite/local.mk
 include tests/frameworks/local.mk
 include tests/programs/local.mk
 include tests/recipes/local.mk
+include tests/bench/local.mk
 
 EXTRA_DIST += tests/README.md tests/TRACK.md tests/expected-skips.txt tests/late tests/layers \
     tests/check tests/lint tests/lint-exempt.txt tests/npm-modules tests/source-package

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""bench/large: its sizes and room, whose inserts count, its tables, and a run so short that
+"""tests/bench/large: its sizes and room, whose inserts count, its tables, and a run so short that
 its figures mean nothing.
 
 Environment: TEST_BUILDDIR (where the binaries are; default: the source tree).
@@ -16,11 +16,11 @@ import unittest
 
 SOURCE = pathlib.Path(os.environ.get("TEST_SRCDIR") or pathlib.Path(__file__).parents[2]).resolve()
 BUILD = pathlib.Path(os.environ.get("TEST_BUILDDIR") or SOURCE).resolve()
-LARGE = SOURCE / "bench" / "large"
+LARGE = SOURCE / "tests/bench" / "large"
 LIMIT_S = 300
 
 sys.dont_write_bytecode = True
-sys.path[:0] = [str(LARGE), str(SOURCE / "bench" / "peers"), str(SOURCE / "tests" / "cluster")]
+sys.path[:0] = [str(LARGE), str(SOURCE / "tests/bench" / "peers"), str(SOURCE / "tests" / "cluster")]
 
 import data
 import others

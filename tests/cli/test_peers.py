@@ -1,9 +1,9 @@
 #!/usr/bin/python3
-"""bench/peers: its arithmetic, its table and picture, its client against a
+"""tests/bench/peers: its arithmetic, its table and picture, its client against a
 server that refuses, and a run so short that its figures mean nothing; such a
-run of bench/http, too.
+run of tests/bench/http, too.
 
-Environment: TEST_BUILDDIR (where bench/peers/client is; default: the source
+Environment: TEST_BUILDDIR (where tests/bench/peers/client is; default: the source
 tree).
 """
 import http.server
@@ -20,8 +20,8 @@ import xml.etree.ElementTree
 
 SOURCE = pathlib.Path(os.environ.get("TEST_SRCDIR") or pathlib.Path(__file__).parents[2]).resolve()
 BUILD = pathlib.Path(os.environ.get("TEST_BUILDDIR") or SOURCE).resolve()
-PEERS = SOURCE / "bench" / "peers"
-CLIENT = BUILD / "bench" / "peers" / "client"
+PEERS = SOURCE / "tests/bench" / "peers"
+CLIENT = BUILD / "tests/bench" / "peers" / "client"
 LIMIT_S = 120
 
 sys.dont_write_bytecode = True
@@ -275,13 +275,13 @@ class TestRun(unittest.TestCase):
             self.assertEqual(rows[key]["ranking"], ["flotilla"])
             self.assertGreater(rows[key]["peers"]["beside"][0]["value"], 0)
 
-    # bench/http: Flotilla does each kind of work by libSQL's protocol and has the rows.
+    # tests/bench/http: Flotilla does each kind of work by libSQL's protocol and has the rows.
     # Without the others, nobody is called first.
     def test_http(self):
         with tempfile.TemporaryDirectory(dir=os.environ.get("TMPDIR", "/var/tmp")) as d:
             p = self.run_it(d, "--only", "flotilla", "--rounds", "1", "--seconds", "0.1",
                             "--clients", "2", "--points", "100", "--json", f"{d}/json",
-                            program=SOURCE / "bench" / "http")
+                            program=SOURCE / "tests/bench" / "http")
             self.assertEqual(p.returncode, 0, p.stdout + p.stderr)
             rows = json.loads(pathlib.Path(d, "json").read_text())["rows"]
         self.assertEqual([r["key"] for r in rows], ["insert 2", "batch 2", "values 2", "read 2"])

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""bench/width: runs so short that their figures mean nothing.
+"""tests/bench/width: runs so short that their figures mean nothing.
 
 Environment: TEST_BUILDDIR (where the binaries are; default: the source tree).
 """
@@ -24,7 +24,7 @@ import suite
 @suite.extra
 class TestRun(unittest.TestCase):
     def width(self, *arguments):
-        return subprocess.run([sys.executable, SOURCE / "bench" / "width" / "run", "--build", BUILD, *arguments],
+        return subprocess.run([sys.executable, SOURCE / "tests/bench" / "width" / "run", "--build", BUILD, *arguments],
                               text=True, capture_output=True, check=False, timeout=LIMIT_S)
 
     # Only the chosen rows are measured, and nothing is left behind.

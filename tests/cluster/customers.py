@@ -1,5 +1,5 @@
 """Customers of one node, as they arrive through a proxy: all from one address, over TLS, each with its token.
-For test_neighbours.py and bench/neighbours."""
+For test_neighbours.py and tests/bench/neighbours."""
 import contextlib
 import http.client
 import json

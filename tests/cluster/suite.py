@@ -47,7 +47,7 @@ def mark(name):
 
 # It asserts a deadline or needs all cores, so ./check runs no other test beside it; but see SLACK_TESTS in local.mk.
 alone = mark("alone")
-# It calls speed(), so bench/waits runs it, too.
+# It calls speed(), so tests/bench/waits runs it, too.
 benchmark = mark("benchmark")
 # Only ./check --all runs it: it needs a browser or npm's clients, is chaos (random faults under
 # load), or tests a benchmark.
@@ -79,9 +79,9 @@ def assert_deadline(seconds, limit, what="it"):
 
 
 def speed(what, seconds, target):
-    """For a time that the manual does not promise. A test that runs alone judges it; bench/waits judges
+    """For a time that the manual does not promise. A test that runs alone judges it; tests/bench/waits judges
     those of the others."""
-    assert is_marked(current, "benchmark"), "bench/waits runs only tests with @suite.benchmark"
+    assert is_marked(current, "benchmark"), "tests/bench/waits runs only tests with @suite.benchmark"
     speeds[what, target].append(seconds)
     print(f"figure: {what}: {seconds:.3f} s", flush=True)
     if is_marked(current, "alone"):

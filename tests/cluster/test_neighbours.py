@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """Whatever one customer takes of a node, others are served, and so are health checks and administrators.
-bench/neighbours measures how fast."""
+tests/bench/neighbours measures how fast."""
 import collections
 import contextlib
 import http.client

@@ -75,11 +75,11 @@ class TestSummary(InAFolder):
 
 class TestWaits(InAFolder):
     def exit_code(self, body):
-        self.write("bench/waits", (SOURCE / "bench/waits").read_text())
+        self.write("tests/bench/waits", (SOURCE / "tests/bench/waits").read_text())
         self.write("tests/cluster/lab.py", "def enter(): pass")
         self.write("tests/cluster/test_a.py", PROGRAM.format(body).replace("class", "@suite.benchmark\nclass")
                    .replace("suite.main()", ""))
-        return self.run_here(sys.executable, "bench/waits", PYTHONPATH=SOURCE / "tests/cluster").returncode
+        return self.run_here(sys.executable, "tests/bench/waits", PYTHONPATH=SOURCE / "tests/cluster").returncode
 
     def test_only_a_target_that_was_measured_and_met_passes(self):
         bodies = "suite.speed('it', 1, 2)", "suite.speed('it', 3, 2)", "pass"
