@@ -33,7 +33,7 @@ include dialect/local.mk
 include archive/local.mk
 include ext/local.mk
 include sql/local.mk
-include web/local.mk
+include daemon/http/page/local.mk
 include daemon/local.mk
 include attack/local.mk
 include runner/local.mk

@@ -1,5 +1,5 @@
 /* The last five minutes of this node, a sample for each second, for the curves of the
- * page at "/" (web/). Plain data of a fixed size; loop thread only. */
+ * page at "/" (daemon/http/page/). Plain data of a fixed size; loop thread only. */
 #ifndef FLOTILLA_SAMPLES_H
 #define FLOTILLA_SAMPLES_H
 

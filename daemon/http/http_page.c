@@ -1,11 +1,11 @@
-/* The page for browsers: the files of web/, which are in this program.
+/* The page for browsers: the files of daemon/http/page/, which are in this program.
  *
  * Anybody may have them, for there is nothing of the cluster in them. What the page shows it
  * asks of /status, /history, /events and /databases, as any other client, with its token. */
 #include <string.h>
 
 #include "daemon/http/http_routes.h"
-#include "daemon/http/page_files.h" /* made from web/, see daemon/local.mk */
+#include "daemon/http/page_files.h" /* made from those files, see daemon/local.mk */
 
 static const struct page_file
 {

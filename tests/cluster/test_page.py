@@ -439,7 +439,7 @@ class TestRoutes(harness.ClusterTest):
         self.assertIn("default-src 'none'", headers["Content-Security-Policy"])
         self.assertNotIn("unsafe", headers["Content-Security-Policy"])
         self.assertEqual(headers["X-Content-Type-Options"], "nosniff")
-        self.assertEqual(text, (harness.SOURCE / "web/page.html").read_text())
+        self.assertEqual(text, (harness.SOURCE / "daemon/http/page/page.html").read_text())
         status, headers, text = get(node, "", "HEAD")
         self.assertEqual((status, text), (200, ""))
         for path, accept in (("", "application/json"), ("nothing", "*/*"), ("page/", "text/html")):
