@@ -26,11 +26,11 @@ EXTRA_DIST = README.md CONTRIBUTING.md autogen.sh quickstart .ci/run .gitignore 
     build-aux/test-summary
 
 include core/local.mk
-include trust/local.mk
-include history/local.mk
-include changes/local.mk
-include dialect/local.mk
-include archive/local.mk
+include lib/trust/local.mk
+include lib/history/local.mk
+include lib/btree/local.mk
+include lib/dialect/local.mk
+include lib/archive/local.mk
 include ext/local.mk
 include sql/local.mk
 include daemon/http/page/local.mk

@@ -3,7 +3,7 @@
 #ifndef FLOTILLA_CLI_ARCHIVE_READER_H
 #define FLOTILLA_CLI_ARCHIVE_READER_H
 
-#include "archive/choice.h"
+#include "lib/archive/choice.h"
 #include "cli/cli.h"
 
 struct archive_reader

@@ -13,8 +13,8 @@
 #include "cli/trusted.h"
 #include "core/error.h"
 #include "core/fileio.h"
-#include "trust/bundle.h"
-#include "trust/issue.h"
+#include "lib/trust/bundle.h"
+#include "lib/trust/issue.h"
 
 /* ---- Private files ------------------------------------------------------------------------ */
 

@@ -1,10 +1,10 @@
-/* The file of a cluster's authorities (trust/issue.h), and other files that only their owner may
+/* The file of a cluster's authorities (lib/trust/issue.h), and other files that only their owner may
  * read. Exit codes after a complaint. Texts are for issue_forget(). option: see trusted.h. */
 #ifndef FLOTILLA_CLI_AUTHORITY_H
 #define FLOTILLA_CLI_AUTHORITY_H
 
 #include "core/nodefile.h"
-#include "trust/issue.h"
+#include "lib/trust/issue.h"
 
 #define INSTALLED_AUTHORITY INSTALLED_DIR "/" AUTHORITY_FILE
 

@@ -12,9 +12,9 @@
 #include "cli/files.h"
 #include "core/dirfile.h"
 #include "core/error.h"
-#include "trust/guest_keys.h"
-#include "trust/pepper.h"
-#include "trust/renew.h"
+#include "lib/trust/guest_keys.h"
+#include "lib/trust/pepper.h"
+#include "lib/trust/renew.h"
 
 static int read_bundle(struct bundle *b, const char *path)
 {

@@ -1,4 +1,4 @@
-/* flotilla cert rotate, for nodes that have the authority: the three steps of trust/issue.h, on all of them.
+/* flotilla cert rotate, for nodes that have the authority: the three steps of lib/trust/issue.h, on all of them.
  *
  * A step begins when all members have taken the previous step, so any two accept each other at all times.
  * The nodes report their progress (daemon/http/http_rotation.c), which is how an interrupted run is continued.
@@ -18,8 +18,8 @@
 #include "cli/own_node.h"
 #include "cli/targets.h"
 #include "core/error.h"
-#include "trust/bundle.h"
-#include "trust/token.h"
+#include "lib/trust/bundle.h"
+#include "lib/trust/token.h"
 
 #define PLAN_FILE AUTHORITY_FILE ".next" /* a line with the members' index, and the new authority */
 #define STEP_MS 30000

@@ -1,7 +1,7 @@
 /* flotilla cert …: certificates and keys for the nodes of a cluster.
  *
  * Whoever has the file of authorities signs for the cluster. It never has to be on a node's
- * machine; what a node needs is one file, flotilla.pem in its directory (trust/bundle.h). */
+ * machine; what a node needs is one file, flotilla.pem in its directory (lib/trust/bundle.h). */
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -13,8 +13,8 @@
 #include "cli/targets.h"
 #include "core/error.h"
 #include "core/nodefile.h"
-#include "trust/bundle.h"
-#include "trust/issue.h"
+#include "lib/trust/bundle.h"
+#include "lib/trust/issue.h"
 
 #define REQUIRE_MS 10000
 #define RECONNECT_MS 3000

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "archive/age_keys.h"
+#include "lib/archive/age_keys.h"
 #include "cli/leader.h"
 #include "cli/login.h"
 #include "cli/roster.h"

@@ -17,7 +17,7 @@
 #include "core/clock.h"
 #include "core/error.h"
 #include "core/wire.h"
-#include "dialect/dialect.h"
+#include "lib/dialect/dialect.h"
 
 static const char usage[] =
     "usage: flotilla restore DB --at MOMENT [--as NEW]          from the history\n"

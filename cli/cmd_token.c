@@ -12,11 +12,11 @@
 #include "cli/revoke.h"
 #include "core/dirfile.h"
 #include "core/error.h"
-#include "trust/bundle.h"
-#include "trust/denylist.h"
-#include "trust/issue.h"
-#include "trust/pem.h"
-#include "trust/token.h"
+#include "lib/trust/bundle.h"
+#include "lib/trust/denylist.h"
+#include "lib/trust/issue.h"
+#include "lib/trust/pem.h"
+#include "lib/trust/token.h"
 
 #define DAY_S 86400
 

@@ -26,7 +26,7 @@
 #include "cli/process.h"
 #include "core/error.h"
 #include "core/moment_ask.h"
-#include "dialect/dialect.h"
+#include "lib/dialect/dialect.h"
 
 #define AGAIN_MS 100
 #define STEP_BYTES (1u << 20)

@@ -16,7 +16,7 @@
 #include "core/client.h"
 #include "core/dirfile.h"
 #include "core/error.h"
-#include "history/track.h"
+#include "lib/history/track.h"
 
 #define CONNECT_MS 2000
 #define AGAIN_MS 5

@@ -17,7 +17,7 @@
 #include "core/error.h"
 #include "core/replica.h"
 #include "core/wal.h"
-#include "dialect/dialect.h"
+#include "lib/dialect/dialect.h"
 
 #define BUSY_MS 5000
 #define PAGE_SIZE_MIN 512

@@ -12,8 +12,8 @@
 
 #include "cli/cli.h"
 #include "core/plain_text.h"
-#include "dialect/dialect.h"
-#include "dialect/library.h"
+#include "lib/dialect/dialect.h"
+#include "lib/dialect/library.h"
 
 #define MESSAGES_MAX 100 /* as in SQLite */
 

@@ -7,7 +7,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "archive/system_ca.h"
+#include "lib/archive/system_ca.h"
 #include "cli/authority.h"
 #include "cli/cli.h"
 #include "cli/fetch.h"
@@ -20,11 +20,11 @@
 #include "core/error.h"
 #include "core/moment.h"
 #include "core/nodefile.h"
-#include "trust/bundle.h"
-#include "trust/issue.h"
-#include "trust/pem.h"
-#include "trust/signature.h"
-#include "trust/token.h"
+#include "lib/trust/bundle.h"
+#include "lib/trust/issue.h"
+#include "lib/trust/pem.h"
+#include "lib/trust/signature.h"
+#include "lib/trust/token.h"
 
 #define DAY_S 86400
 #define OR_CHOOSE_PLAIN "if the node has no certificate yet, name it as http://HOST:PORT in --nodes"
@@ -36,7 +36,7 @@ static struct
     char *source;            /* the file that shows that there are certificates; NULL: none */
     char *authorities;       /* PEM; NULL: none known */
     char token[TOKEN_BYTES]; /* "": none */
-    char *key;               /* that signs the token: trust/signature.h; NULL: none */
+    char *key;               /* that signs the token: lib/trust/signature.h; NULL: none */
     bool open_here;          /* loopback addresses are asked in plain text */
     bool only_monitors;
     bool is_group;           /* the token and the authorities are from GROUP_TOKEN_FILE */

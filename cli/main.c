@@ -11,7 +11,7 @@
 
 #include "cli/cli.h"
 #include "cli/own_sqlite.h"
-#include "trust/invitation.h"
+#include "lib/trust/invitation.h"
 #include "version.h"
 
 static const struct cli_command cluster_commands[] = {

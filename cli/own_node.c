@@ -21,7 +21,7 @@
 #include "core/error.h"
 #include "core/setting_file.h"
 #include "core/textfile.h"
-#include "trust/issue.h"
+#include "lib/trust/issue.h"
 
 #define CONFIG_FILE SETTINGS_DIR "/" SETTINGS_FILE
 

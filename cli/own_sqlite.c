@@ -11,7 +11,7 @@
 #include "cli/own_node.h"
 #include "cli/trusted.h"
 #include "core/textfile.h"
-#include "dialect/library.h"
+#include "lib/dialect/library.h"
 
 char **own_sqlite_argv;
 

@@ -7,7 +7,7 @@
 /* Set by main. */
 extern char **own_sqlite_argv;
 
-/* Call it right after args_parse, because the command may start again (dialect/library.h). False after a
+/* Call it right after args_parse, because the command may start again (lib/dialect/library.h). False after a
  * complaint. */
 bool own_sqlite_choose(const struct args *a);
 

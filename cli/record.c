@@ -7,8 +7,8 @@
 
 #include "cli/login.h"
 #include "cli/targets.h"
-#include "trust/pepper.h"
-#include "trust/token.h"
+#include "lib/trust/pepper.h"
+#include "lib/trust/token.h"
 
 #define PATIENCE_MS 5000
 #define POLL_MS 10

@@ -3,7 +3,7 @@
 #define FLOTILLA_CLI_RECORD_H
 
 #include "cli/cli.h"
-#include "trust/secret.h"
+#include "lib/trust/secret.h"
 
 struct to_record
 {

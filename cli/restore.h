@@ -7,7 +7,7 @@
 
 #include "cli/cli.h"
 #include "cli/import.h"
-#include "history/draft.h"
+#include "lib/history/draft.h"
 
 /* Where a moment goes. */
 struct restore_to

@@ -1,4 +1,4 @@
-/* flotilla restore --from URL: choose a line for each database (archive/choice.h), build their moments
+/* flotilla restore --from URL: choose a line for each database (lib/archive/choice.h), build their moments
  * in temporary files, many at once, and restore these. One that fails does not keep the
  * others from being restored, unless the node has died. A second run skips what the first has done. */
 #include <inttypes.h>

@@ -22,7 +22,7 @@
 #include "core/error.h"
 #include "core/moment_ask.h"
 #include "core/wal.h"
-#include "history/io.h"
+#include "lib/history/io.h"
 
 #define CATCH_UP_MS 10000
 #define AGAIN_MS 100

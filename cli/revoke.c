@@ -8,9 +8,9 @@
 #include "cli/login.h"
 #include "cli/targets.h"
 #include "core/error.h"
-#include "trust/issue.h"
-#include "trust/pem.h"
-#include "trust/token.h"
+#include "lib/trust/issue.h"
+#include "lib/trust/pem.h"
+#include "lib/trust/token.h"
 
 #define TIMEOUT_S 10
 #define POLL_MS 50

@@ -14,8 +14,8 @@
 #include "cli/start.h"
 #include "cli/trusted.h"
 #include "core/error.h"
-#include "trust/bundle.h"
-#include "trust/issue.h"
+#include "lib/trust/bundle.h"
+#include "lib/trust/issue.h"
 
 #define RENEW_S (60 * 86400) /* of what a certificate is still valid */
 

@@ -2,7 +2,7 @@
 #include "cli/status_schemas.h"
 
 #include "cli/cli.h"
-#include "dialect/dialect.h"
+#include "lib/dialect/dialect.h"
 
 void status_schemas_show(const struct fetch *f, unsigned n)
 {

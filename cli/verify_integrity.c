@@ -18,7 +18,7 @@
 #include "cli/roster.h"
 #include "cli/targets.h"
 #include "core/plain_text.h"
-#include "dialect/dialect.h"
+#include "lib/dialect/dialect.h"
 
 #define TIMEOUT_S 30
 #define PAUSE_MS 200

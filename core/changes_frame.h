@@ -33,7 +33,7 @@ enum changes_place_kind { PLACE_AFTER, PLACE_IN_TRANSACTION, PLACE_IN_SNAPSHOT }
 struct changes_place
 {
     enum changes_place_kind kind;
-    uint64_t life;      /* history/track.h; 0: only the txid is known */
+    uint64_t life;      /* lib/history/track.h; 0: only the txid is known */
     struct moment at;   /* after the transaction, or of the snapshot */
     uint64_t n_changes; /* in its whole events so far */
     uint64_t n_bytes;   /* of its next event so far */

@@ -18,7 +18,7 @@
  * directory. address: the sender's, NUL-padded; longer ones are refused by settings. A guest's
  * sender and identity are those of its directory, which may be that of the node it calls. Nobody
  * calls a guest: its address is empty, or tells the one database that its key opens
- * (trust/guest_keys.h, secure_database_tag).
+ * (lib/trust/guest_keys.h, secure_database_tag).
  *
  * Kinds 1, 2 and 6 use the address's padding: byte 118 has flags,
  * and bytes 119 to 126 a run. An address that leaves no room for them is omitted.

@@ -26,7 +26,7 @@
 #define MOMENT_IN_FUTURE \
     "that time is in the future: a time without an offset such as +01:00 is in UTC"
 
-/* The folder in a node's directory that has its history (history/track.h), and the folder in that
+/* The folder in a node's directory that has its history (lib/history/track.h), and the folder in that
  * one with the files that moment_ask names. */
 #define HISTORY_DIRECTORY "flotilla.history"
 #define MOMENTS_DIRECTORY HISTORY_DIRECTORY "/moments"

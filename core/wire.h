@@ -518,7 +518,7 @@ enum wire_relay_step {
 #define WIRE_OF_COPY (UINT64_MAX - 2) /* as the txid of the FLO_BUSY that the guest then gets */
 
 /* A piece of at most `most` bytes of the receiver's history. Up to `bytes`, the fields are a struct excerpt_query
- * (history/excerpt.h). The others are 0 for the first piece, and then name the rest of what the answer has named.
+ * (lib/history/excerpt.h). The others are 0 for the first piece, and then name the rest of what the answer has named.
  * Answer: EXCERPT_IS, with excerpt_find's code; FLO_BUSY: ask again; FLO_VERSION: it keeps no history. Since version 16. */
 #define WIRE_EXCERPT_PLACE(F) F(u32, serial) F(u8, kind) F(u64, time_us) F(u64, number) F(u64, at) F(u64, end)
 #define WIRE_EXCERPT(F) \

@@ -15,7 +15,7 @@
 #include "daemon/base/settings.h"
 #include "daemon/db/tree.h"
 #include "daemon/survivor.h"
-#include "trust/guest_keys.h"
+#include "lib/trust/guest_keys.h"
 
 static int complete_databases(const char *dir)
 {

@@ -33,7 +33,7 @@
 #include "daemon/leave.h"
 #include "daemon/sql/worker.h"
 #include "daemon/recover.h"
-#include "dialect/library.h"
+#include "lib/dialect/library.h"
 
 /* Tell systemd, if it asked (sd_notify(3)'s protocol). */
 static void notify_ready(void)

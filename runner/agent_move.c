@@ -26,7 +26,7 @@
 #include "core/fileio.h"
 #include "core/newfile.h"
 #include "core/replica.h"
-#include "dialect/dialect.h"
+#include "lib/dialect/dialect.h"
 #include "runner/agent.h"
 
 #define WALK_DESCRIPTORS 16

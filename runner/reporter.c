@@ -9,7 +9,7 @@
 #include "core/error.h"
 #include "core/home_record.h"
 #include "ext/run.h"
-#include "trust/guest_keys.h"
+#include "lib/trust/guest_keys.h"
 
 #define ANSWER_MS 500 /* two round trips: to the leader, and from there to a majority */
 #define GUEST_AFTER_MS 300 /* without a renewal; a handover among the daemons takes less */

@@ -22,8 +22,8 @@
 #include "core/error.h"
 #include "attack/history/check.h"
 #include "core/mem.h"
-#include "dialect/dialect.h"
-#include "dialect/library.h"
+#include "lib/dialect/dialect.h"
+#include "lib/dialect/library.h"
 
 #define DATABASE_MAX (INT64_C(1) << 30)
 #define PAGES_SHOWN 10u

@@ -18,8 +18,8 @@
 #include "core/db_place.h"
 #include "core/error.h"
 #include "core/home_record.h"
-#include "trust/bundle.h"
-#include "trust/issue.h"
+#include "lib/trust/bundle.h"
+#include "lib/trust/issue.h"
 
 #define TIMEOUT_S 3600 /* every database is read */
 

@@ -5,8 +5,8 @@
 #include "cli/setup/setup.h"
 #include "cli/start.h"
 #include "core/error.h"
-#include "trust/bundle.h"
-#include "trust/issue.h"
+#include "lib/trust/bundle.h"
+#include "lib/trust/issue.h"
 
 #define TIMEOUT_S 60
 

@@ -14,7 +14,7 @@
 #include "cli/setup/setup.h"
 #include "cli/trusted.h"
 #include "core/error.h"
-#include "trust/pem.h"
+#include "lib/trust/pem.h"
 
 #define DAY_S 86400
 #define MINUTES_MAX (30 * 24 * 60)

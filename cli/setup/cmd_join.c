@@ -15,7 +15,7 @@
 #include "cli/setup/setup.h"
 #include "cli/warnings.h"
 #include "core/error.h"
-#include "trust/issue.h"
+#include "lib/trust/issue.h"
 
 #define TIMEOUT_S 3600
 #define ELECTION_MS 30000

@@ -25,8 +25,8 @@
 #include "core/parcel.h"
 #include "core/read_page.h"
 #include "core/setting_lines.h"
-#include "trust/bundle.h"
-#include "trust/issue.h"
+#include "lib/trust/bundle.h"
+#include "lib/trust/issue.h"
 
 #define TIMEOUT_S 3600
 #define ELECTION_MS 10000

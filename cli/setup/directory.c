@@ -19,7 +19,7 @@
 #include "core/error.h"
 #include "core/home_record.h"
 #include "core/setting_lines.h"
-#include "trust/bundle.h"
+#include "lib/trust/bundle.h"
 
 #define DIR_BYTES_MAX 500 /* the daemon's limit is a little higher */
 

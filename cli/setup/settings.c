@@ -7,7 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "archive/age_keys.h"
+#include "lib/archive/age_keys.h"
 #include "cli/files.h"
 #include "cli/own_node.h"
 #include "cli/setup/setup.h"

@@ -21,8 +21,8 @@
 #include "cli/fetch.h"
 #include "core/address.h"
 #include "core/nodefile.h"
-#include "trust/invitation.h"
-#include "trust/signature.h"
+#include "lib/trust/invitation.h"
+#include "lib/trust/signature.h"
 
 #define SETUP_POLL_MS 100
 #define INVITATION_MINUTES 60

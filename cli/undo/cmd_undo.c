@@ -14,7 +14,7 @@
 #include "cli/own_sqlite.h"
 #include "cli/process.h"
 #include "cli/undo/undo.h"
-#include "dialect/library.h"
+#include "lib/dialect/library.h"
 
 #define AGAIN_MS 100
 

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "cli/undo/undo.h"
-#include "dialect/term.h"
+#include "lib/dialect/term.h"
 
 struct definition
 {

@@ -22,7 +22,7 @@
 #include <sqlite3.h>
 
 #include "cli/changes/consumer.h"
-#include "dialect/dialect.h"
+#include "lib/dialect/dialect.h"
 
 #define UNDO_ROWS_SHOWN 10
 #define UNDO_RIVALS 3

@@ -10,8 +10,8 @@
  * functions return the reason for doubt, or NULL. */
 #include "cli/import.h"
 #include "cli/undo/undo.h"
-#include "dialect/library.h"
-#include "dialect/term.h"
+#include "lib/dialect/library.h"
+#include "lib/dialect/term.h"
 
 #define SAMPLE_ROWS 10000 /* a sample usually rules out a rival collation without sorting the whole table */
 

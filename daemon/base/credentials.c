@@ -19,8 +19,8 @@
 #include "core/nodefile.h"
 #include "daemon/base/group_token.h"
 #include "daemon/base/log.h"
-#include "trust/guest_keys.h"
-#include "trust/issue.h"
+#include "lib/trust/guest_keys.h"
+#include "lib/trust/issue.h"
 
 #define LOOK_MS 1000
 #define RENEWAL_MS 60000

@@ -1,5 +1,5 @@
 /* Who this node is to others, and who they have to be: flotilla.pem in its directory
- * (trust/bundle.h), which is read again when it changes.
+ * (lib/trust/bundle.h), which is read again when it changes.
  *
  *   no such file     nothing is encrypted, and nobody is asked for a token
  *   the file         both is done with whoever can; a cluster moves that way node by node
@@ -7,7 +7,7 @@
  *                    has this from the beginning
  *
  * The keys that clients of this directory show to other nodes while its daemon is away are derived
- * from it, and kept up to date here (trust/guest_keys.h). */
+ * from it, and kept up to date here (lib/trust/guest_keys.h). */
 #ifndef FLOTILLA_CREDENTIALS_H
 #define FLOTILLA_CREDENTIALS_H
 
@@ -20,11 +20,11 @@
 
 #include "daemon/base/renewal.h"
 #include "daemon/status/status.h"
-#include "trust/bundle.h"
-#include "trust/denylist.h"
-#include "trust/pepper.h"
-#include "trust/signature.h"
-#include "trust/token.h"
+#include "lib/trust/bundle.h"
+#include "lib/trust/denylist.h"
+#include "lib/trust/pepper.h"
+#include "lib/trust/signature.h"
+#include "lib/trust/token.h"
 
 #define CERTIFICATE_TEXT_BYTES 65
 
@@ -59,7 +59,7 @@ struct credentials
     uint32_t node;
     uint64_t identity;
     char cluster[64];
-    char names[520];   /* that a renewed certificate must have: trust/renew.h */
+    char names[520];   /* that a renewed certificate must have: lib/trust/renew.h */
     struct pass *pass; /* NULL: there is no file */
     bool tls_only;
     struct revoked revoked;

@@ -8,7 +8,7 @@
 #include "core/dirfile.h"
 #include "core/error.h"
 #include "core/nodefile.h"
-#include "trust/token.h"
+#include "lib/trust/token.h"
 
 void group_token_update(const char *dir, const struct bundle *b)
 {

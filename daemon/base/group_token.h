@@ -4,7 +4,7 @@
 #ifndef FLOTILLA_GROUP_TOKEN_H
 #define FLOTILLA_GROUP_TOKEN_H
 
-#include "trust/bundle.h"
+#include "lib/trust/bundle.h"
 
 /* Writes the file unless it is current. Slow, so not for the loop. A failure is ignored: the command
  * then tells the group to use sudo. */

@@ -43,7 +43,7 @@
 #include "daemon/base/settings.h"
 #include "daemon/status/status.h"
 #include "daemon/base/worker.h"
-#include "trust/token.h"
+#include "lib/trust/token.h"
 
 struct db;
 struct node;

@@ -10,8 +10,8 @@
 #include "core/dirfile.h"
 #include "core/error.h"
 #include "daemon/base/log.h"
-#include "trust/issue.h"
-#include "trust/renew.h"
+#include "lib/trust/issue.h"
+#include "lib/trust/renew.h"
 
 void renewal_check(struct renewal *r, const char *dir, const struct bundle *b, const char *names)
 {

@@ -1,9 +1,9 @@
 /* The copy of the cluster's authority in a node's directory, which `flotilla init` and `flotilla join`
- * put there. With it the node renews its own certificate (trust/renew.h) and accepts invitations. */
+ * put there. With it the node renews its own certificate (lib/trust/renew.h) and accepts invitations. */
 #ifndef FLOTILLA_RENEWAL_H
 #define FLOTILLA_RENEWAL_H
 
-#include "trust/bundle.h"
+#include "lib/trust/bundle.h"
 
 /* The result of one check. */
 struct renewal
@@ -24,7 +24,7 @@ void renewal_take(struct renewal *last, struct renewal *result);
 
 void renewal_close(struct renewal *r);
 
-/* One of the three steps to another authority (trust/issue.h). */
+/* One of the three steps to another authority (lib/trust/issue.h). */
 struct rotation_order
 {
     unsigned step; /* 0: there is no order */

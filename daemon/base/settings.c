@@ -20,8 +20,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "archive/age_keys.h"
-#include "archive/url.h"
+#include "lib/archive/age_keys.h"
+#include "lib/archive/url.h"
 #include "core/error.h"
 #include "core/nodefile.h"
 #include "core/wire.h"

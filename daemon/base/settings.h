@@ -92,11 +92,11 @@ struct settings
     bool archive_is_off;             /* an operator has said that there is to be none */
     char archive_keys[512];          /* a file; "": they are in the environment */
     char archive_keys_command[512];  /* prints them instead; "" */
-    char archive_recipients[512];    /* archive/age_keys.h; "": nobody has chosen */
+    char archive_recipients[512];    /* lib/archive/age_keys.h; "": nobody has chosen */
     uint32_t archive_keep_s;         /* 7 days */
     uint32_t archive_interval_ms;    /* 2000 */
     char sqlite_library[512];        /* "": the one that the daemon was linked with */
-    char sqlite_extensions[2048];    /* dialect/library.h */
+    char sqlite_extensions[2048];    /* lib/dialect/library.h */
     enum log_level log_level;        /* info */
 
     char source[N_SETTINGS][256];     /* where each value came from */

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "archive/age_keys.h"
+#include "lib/archive/age_keys.h"
 #include "core/dirfile.h"
 #include "core/error.h"
 #include "core/plain_text.h"

@@ -16,7 +16,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "archive/age_keys.h"
+#include "lib/archive/age_keys.h"
 #include "core/error.h"
 #include "core/plain_text.h"
 

@@ -10,7 +10,7 @@
 
 #include <sys/types.h>
 
-#include "trust/token.h"
+#include "lib/trust/token.h"
 
 #define USER_GROUPS_MAX 256 /* further ones give no rights */
 

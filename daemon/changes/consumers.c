@@ -13,7 +13,7 @@
 #include "daemon/db/read_lease.h"
 #include "daemon/history/history.h"
 #include "daemon/members/read_index.h"
-#include "history/reach.h"
+#include "lib/history/reach.h"
 
 #define WAKE_MS 1000
 #define RETRY_MS 100

@@ -8,7 +8,7 @@
 #include "daemon/changes/output.h"
 #include "daemon/changes/query.h"
 #include "daemon/changes/unknown_tables.h"
-#include "history/versions.h"
+#include "lib/history/versions.h"
 
 /* Write the events of a transaction or a snapshot, from this place inside it. Returns the differ's or the
  * output's error. FLO_MISMATCH: it has no such place. */

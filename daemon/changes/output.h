@@ -4,7 +4,7 @@
 #ifndef FLOTILLA_CHANGES_OUTPUT_H
 #define FLOTILLA_CHANGES_OUTPUT_H
 
-#include "changes/differ.h"
+#include "lib/btree/differ.h"
 #include "core/changes_frame.h"
 
 struct output

@@ -7,7 +7,7 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "changes/differ.h"
+#include "lib/btree/differ.h"
 
 #define HASH_DIGITS 8
 

@@ -17,7 +17,7 @@ struct changes_query
 {
     char db[DB_NAME_MAX + 1];
     uint64_t life;
-    uint64_t history_from; /* not 0: the caller's reach (history/reach.h); query_equal ignores it */
+    uint64_t history_from; /* not 0: the caller's reach (lib/history/reach.h); query_equal ignores it */
     unsigned form;      /* enum changes_form */
     bool is_for_member; /* whose history has a gap; this node must not ask others in turn */
     uint32_t tables_bytes;

@@ -14,9 +14,9 @@
 #include "core/error.h"
 #include "daemon/base/owner.h"
 #include "daemon/changes/event.h"
-#include "dialect/library.h"
-#include "history/listing.h"
-#include "history/reach.h"
+#include "lib/dialect/library.h"
+#include "lib/history/listing.h"
+#include "lib/history/reach.h"
 
 #define MEMORY_MAX (2ul << 30) /* the page maps of the largest database fit */
 #define NICE 10

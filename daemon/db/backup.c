@@ -23,7 +23,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "changes/wipe.h"
+#include "lib/btree/wipe.h"
 #include "core/error.h"
 #include "core/moment.h"
 #include "core/replica.h"

@@ -55,7 +55,7 @@ struct backup_want
     bool admin;   /* an administrator asks */
     bool for_history; /* the pages as they are, for daemon/history/copier.h */
     bool current; /* wait for what was committed before the request (catch_up.h) */
-    bool wiped;   /* without what was deleted (changes/wipe.h); all pages are then read once before it begins */
+    bool wiped;   /* without what was deleted (lib/btree/wipe.h); all pages are then read once before it begins */
     bool exact;   /* as of txid, not of now */
     uint64_t txid;
     struct claim claim;

@@ -10,9 +10,9 @@
 #include "core/buf.h"
 #include "core/error.h"
 #include "daemon/base/log.h"
-#include "dialect/dialect.h"
-#include "dialect/library.h"
-#include "history/page_source.h"
+#include "lib/dialect/dialect.h"
+#include "lib/dialect/library.h"
+#include "lib/history/page_source.h"
 
 #define CHECK_MS 1000
 #define AT_SCHEMA_VERSION 40

@@ -1,4 +1,4 @@
-/* See archiver.h. The lines that the two say to each other are listed in archive/main.c. */
+/* See archiver.h. The lines that the two say to each other are listed in lib/archive/main.c. */
 #include "daemon/history/archiver.h"
 
 #include <inttypes.h>
@@ -498,7 +498,7 @@ void archiver_close(struct archiver *a)
 
 void archiver_locate(char program[PATH_MAX])
 {
-    static const char *const folders[] = {"../archive", "../libexec/flotilla", NULL};
+    static const char *const folders[] = {"../lib/archive", "../libexec/flotilla", NULL};
 
     snprintf(program, PATH_MAX, FLOTILLA_LIBEXECDIR "/" NAME);
     (void)sibling_find(NAME, folders, X_OK, program); /* if not found, the installed path stays */

@@ -5,7 +5,7 @@
 #ifndef FLOTILLA_DROPPED_H
 #define FLOTILLA_DROPPED_H
 
-#include "history/rewind.h"
+#include "lib/history/rewind.h"
 
 #define DROPPED_MAX 100
 

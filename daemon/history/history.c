@@ -13,7 +13,7 @@
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/upkeep.h"
-#include "history/era.h"
+#include "lib/history/era.h"
 
 #define ROUND_MS 1000
 #define ROUND_BYTES (2u << 20) /* with so much in the queue, a round begins at once */

@@ -8,7 +8,7 @@
 
 #include "core/dirfile.h"
 #include "core/error.h"
-#include "history/io.h"
+#include "lib/history/io.h"
 
 struct memo_file
 {

@@ -4,8 +4,8 @@
 #ifndef FLOTILLA_MEMO_H
 #define FLOTILLA_MEMO_H
 
-#include "history/aging.h"
-#include "history/era.h"
+#include "lib/history/aging.h"
+#include "lib/history/era.h"
 
 struct memo
 {

@@ -20,7 +20,7 @@
 #include "daemon/db/upkeep.h"
 #include "daemon/history/history.h"
 #include "daemon/members/read_index.h"
-#include "history/reach.h"
+#include "lib/history/reach.h"
 
 #define SWEEP_MS 30000
 #define SHORT_SWEEP_MS 1000 /* while the disk is short of space */

@@ -4,7 +4,7 @@
  *   - catch up: the history is to have all that was committed before the request. Without a majority
  *     it goes on after CATCH_UP_CONFIRM_MS, but only for a time that the track itself covers
  *   - the recorder writes its queue
- *   - a thread finds the moment and builds the file (history/rewind.h), one request at a time. SQL
+ *   - a thread finds the moment and builds the file (lib/history/rewind.h), one request at a time. SQL
  *     mostly needs no file
  *
  * The files are in MOMENTS_DIRECTORY, which cannot be listed, under random names, and may be read by
@@ -15,7 +15,7 @@
 
 #include "daemon/base/share.h"
 #include "daemon/base/worker.h"
-#include "history/rewind.h"
+#include "lib/history/rewind.h"
 
 #define MOMENT_REQUESTS_MAX 16 /* of administrators, and as many of others; shared among claims */
 #define MOMENT_FILES_MAX 16
@@ -33,9 +33,9 @@ struct moment_query
     bool is_admin;      /* others do not see earlier databases of this name */
     unsigned n_changes; /* not 0: an overview with so many, and no file */
     const char *typed;  /* what the user wrote for db, which may also mean a dropped database */
-    bool can_index;     /* the caller can read the track itself (history/versions.h) */
+    bool can_index;     /* the caller can read the track itself (lib/history/versions.h) */
     struct claim claim;
-    uint64_t history_from; /* not 0: the caller's reach (history/reach.h) */
+    uint64_t history_from; /* not 0: the caller's reach (lib/history/reach.h) */
 };
 
 /* The caller reads the fields from rc on, once done was called. */

@@ -1,4 +1,4 @@
-/* Purges: erasing a name's past (history/purge_point.h) on this node, and as leader in the archive.
+/* Purges: erasing a name's past (lib/history/purge_point.h) on this node, and as leader in the archive.
  *
  * The registry has the order, for good, so that a node that returns or is restored finds it too. Each member reports
  * there for a day:
@@ -21,7 +21,7 @@
 
 #include "core/name_list.h"
 #include "daemon/base/worker.h"
-#include "history/purge_point.h"
+#include "lib/history/purge_point.h"
 
 #define PURGE_TEXT_BYTES 512
 #define PURGE_ARCHIVE 0 /* in the place of a node's number */

@@ -12,8 +12,8 @@
 #include "core/error.h"
 #include "core/parcel.h"
 #include "daemon/history/recorder_impl.h"
-#include "history/digest.h"
-#include "history/segment.h"
+#include "lib/history/digest.h"
+#include "lib/history/segment.h"
 
 #define PENDING_BYTES (1u << 20)
 #define SEND_OFF_BYTES (64u << 10)

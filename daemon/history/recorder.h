@@ -1,4 +1,4 @@
-/* The recorder: the only writer of a node's history (history/track.h).
+/* The recorder: the only writer of a node's history (lib/history/track.h).
  *
  * It is given raft's entries up to a second late, and appends each to its database's track. A track needs
  * a base. A new database has one; for any other the recorder asks for a whole copy, and again when
@@ -20,9 +20,9 @@
 #include "core/error.h"
 #include "core/name_list.h"
 #include "daemon/status/status.h"
-#include "history/excerpt.h"
-#include "history/ltx.h"
-#include "history/purge_point.h"
+#include "lib/history/excerpt.h"
+#include "lib/history/ltx.h"
+#include "lib/history/purge_point.h"
 
 #define RECORDER_PARCELS_MAX 32
 #define RECORDER_COPY_FILE HISTORY_DIRECTORY "/copy.part"
@@ -50,7 +50,7 @@ struct awaited_parcel
 struct log_entry
 {
     uint64_t index;
-    uint64_t life; /* of its database (history/track.h) */
+    uint64_t life; /* of its database (lib/history/track.h) */
     int64_t time_us;
     int64_t ahead_us; /* of this node's clock, when it arrived */
     bool is_replayed; /* it may have been given before this process began */
@@ -91,7 +91,7 @@ struct recorder
 
     /* The caller keeps these five up to date. */
     int64_t now_us, uptime_us;
-    int64_t doubt_us; /* files may be so much younger than the clock says (history/aging.h) */
+    int64_t doubt_us; /* files may be so much younger than the clock says (lib/history/aging.h) */
     struct recorder_policy policy;
     bool is_returning; /* nobody is going to send the parcels that this node has missed */
 
@@ -108,7 +108,7 @@ struct recorder
 
     struct book *copying; /* NULL: no copy is under way, or it is of no use any more */
     struct ltx_writer copy;
-    struct buf copy_hashes; /* history/copy.h */
+    struct buf copy_hashes; /* lib/history/copy.h */
     struct track_file copy_segment;
     int64_t copy_us; /* when its pages were read */
     uint32_t copy_pgno;
@@ -141,7 +141,7 @@ void recorder_end_roll_call(struct recorder *r);
 void recorder_distrust(struct recorder *r, const char *db, uint32_t serial);
 
 /* Write what was given. Appends to `changed`, unless that is NULL, a line for the archiver about each
- * database that has changed or was shown (archive/main.c). False: out of memory for those. */
+ * database that has changed or was shown (lib/archive/main.c). False: out of memory for those. */
 bool recorder_flush(struct recorder *r, struct buf *changed);
 
 /* Only write it. The next recorder_flush does the rest. */

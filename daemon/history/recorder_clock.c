@@ -1,10 +1,10 @@
-/* The recorder: where times jump, a segment begins, with a note (history/era.h). See recorder.h.
+/* The recorder: where times jump, a segment begins, with a note (lib/history/era.h). See recorder.h.
  *
  * The size of a step is known only if this node's own clock made it. Another node's step cannot be
  * told from a delay of its entries. */
 #include "core/error.h"
 #include "daemon/history/recorder_impl.h"
-#include "history/era.h"
+#include "lib/history/era.h"
 
 #define AGREE_US (2 * SECOND_US) /* an entry's time and this node's clock, when the entry arrives */
 #define AHEAD_US (5 * SECOND_US) /* more, so that a constant difference makes no series of jumps */

@@ -2,7 +2,7 @@
  *
  *   - a segment begins, so that the files before it can go once the copy is old enough
  *   - the pages are written to RECORDER_COPY_FILE, while entries go on to that segment
- *   - their hashes are written to the track (history/copy.h)
+ *   - their hashes are written to the track (lib/history/copy.h)
  *   - the copy and the segment are synced, and the copy gets its name */
 #include <assert.h>
 #include <fcntl.h>

@@ -10,7 +10,7 @@
 
 #include "core/error.h"
 #include "daemon/history/recorder_impl.h"
-#include "history/segment.h"
+#include "lib/history/segment.h"
 
 #define DROP_BYTES 512 /* a segment with a header and that frame */
 

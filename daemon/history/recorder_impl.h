@@ -91,7 +91,7 @@ void book_touch(struct recorder *r, struct book *b);
 /* Write what is pending, and begin a segment at the tip. */
 int book_next_segment(struct recorder *r, struct book *b, enum track_kind kind);
 
-/* Add a note (history/track.h). A failure breaks the track. */
+/* Add a note (lib/history/track.h). A failure breaks the track. */
 int book_note(struct recorder *r, struct book *b, const struct track_file *note);
 int book_note_life(struct recorder *r, struct book *b, uint32_t serial, uint64_t life);
 

@@ -13,8 +13,8 @@
 #include "core/error.h"
 #include "core/parcel.h"
 #include "daemon/history/recorder_impl.h"
-#include "history/era.h"
-#include "history/segment.h"
+#include "lib/history/era.h"
+#include "lib/history/segment.h"
 
 #define OVERLONG_BYTES (1u << 31) /* readers have 32 bits for an offset in a segment */
 

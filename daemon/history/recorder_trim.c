@@ -7,7 +7,7 @@
 
 #include "core/error.h"
 #include "daemon/history/recorder_impl.h"
-#include "history/segment.h"
+#include "lib/history/segment.h"
 
 #define COPY_PAUSE_US (60 * SECOND_US) /* between two copies for the sake of a shorter log */
 #define LOG_MIN_BYTES (1u << 20)       /* a shorter one is no reason for a copy */

@@ -13,10 +13,10 @@
 #define FLOTILLA_ACCESS_H
 
 #include "daemon/http/http_routes.h"
-#include "trust/signature.h"
+#include "lib/trust/signature.h"
 
 /* What a client shows, from its Authorization header: Bearer, or Basic with any user name. The command puts
- * its signature there (trust/signature.h).
+ * its signature there (lib/trust/signature.h).
  * false: nothing of the kind, or the empty Bearer that some clients send when they have no token. */
 bool access_token(const char *authorization, char token[TOKEN_BYTES], char user[SIGNATURE_BYTES]);
 

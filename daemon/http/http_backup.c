@@ -12,7 +12,7 @@
  *   - MHD asks for the body piece by piece, when the socket has taken the piece
  *     before; it is suspended whenever the next batch is not read yet
  *
- * A token without access to the history gets the file wiped (changes/wipe.h), and no hashes.
+ * A token without access to the history gets the file wiped (lib/btree/wipe.h), and no hashes.
  *
  * A backup that ends early closes the connection before Content-Length bytes
  * were sent, so the client knows. A client that does not take a piece within
@@ -31,7 +31,7 @@
 #include "daemon/db/catalog.h"
 #include "daemon/http/http.h"
 #include "daemon/http/http_routes.h"
-#include "history/reach.h"
+#include "lib/history/reach.h"
 
 static const struct http_refusal refusals[] = {
     {FLO_INVALID, MHD_HTTP_BAD_REQUEST, "bad_txid"},

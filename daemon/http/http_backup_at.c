@@ -2,7 +2,7 @@
  *
  *   - the request is suspended until the moment's file is built (http_moment)
  *   - the background thread opens the file and reads it, a piece whenever the last one is sent
- *   - for a token without access to the history, it surveys the file first, and wipes each page (changes/wipe.h)
+ *   - for a token without access to the history, it surveys the file first, and wipes each page (lib/btree/wipe.h)
  *   - the reply names the moment in X-Flotilla-Txid, X-Flotilla-Checksum and X-Flotilla-Time. Older
  *     releases ignore ?at= and send the present, so clients must look for X-Flotilla-Time
  *
@@ -15,8 +15,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "changes/btree.h"
-#include "changes/wipe.h"
+#include "lib/btree/btree.h"
+#include "lib/btree/wipe.h"
 #include "core/error.h"
 #include "daemon/base/node.h"
 #include "daemon/history/history.h"

@@ -1,5 +1,5 @@
 /* The two requests by which an invited machine and a cluster come to trust each other
- * (trust/invitation.h).
+ * (lib/trust/invitation.h).
  *
  *   GET /_raft/authority     the authority's certificate, for anybody. The machine compares it with
  *                            the invitation's pin, and from then on verifies each server
@@ -14,7 +14,7 @@
 #include "daemon/base/node.h"
 #include "daemon/http/access.h"
 #include "daemon/members/tokens.h"
-#include "trust/invitation.h"
+#include "lib/trust/invitation.h"
 
 #define INVITE_AGAIN "run 'flotilla invite' on a member for a new one"
 

@@ -16,7 +16,7 @@
 #include "daemon/members/members.h"
 #include "daemon/members/registry.h"
 #include "daemon/members/tokens.h"
-#include "trust/issue.h"
+#include "lib/trust/issue.h"
 
 #define NAMES_MAX 1000
 

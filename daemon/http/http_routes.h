@@ -8,7 +8,7 @@
 #include "daemon/status/status.h"
 #include "daemon/http/arrivals.h"
 #include "daemon/http/http_path.h"
-#include "trust/token.h"
+#include "lib/trust/token.h"
 
 #define HTTP_ALLOW_BYTES 64
 #define HTTP_TEXT_LEVELS "it must be fresh, local or linearizable"

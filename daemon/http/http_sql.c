@@ -19,7 +19,7 @@
 #include "daemon/sql/service.h"
 #include "daemon/sql/slot.h"
 #include "daemon/writers/lease.h"
-#include "history/reach.h"
+#include "lib/history/reach.h"
 
 #define TIMEOUT_DEFAULT_S 30
 #define TIMEOUT_MAX_S 3600

@@ -7,7 +7,7 @@
 #include <uv.h>
 
 #include "daemon/http/arrivals.h"
-#include "trust/bundle.h"
+#include "lib/trust/bundle.h"
 
 struct server_calls
 {

@@ -32,7 +32,7 @@
 #include "daemon/members/voters.h"
 #include "daemon/programs/programs.h"
 #include "daemon/raft/transport.h"
-#include "trust/guest_keys.h"
+#include "lib/trust/guest_keys.h"
 
 #define NOTE_QUIET_MS 60000
 #define LOOK_MS 500

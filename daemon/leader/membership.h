@@ -33,7 +33,7 @@
 #include "core/entry.h"
 #include "daemon/members/removal.h"
 #include "daemon/raft/raft_guard.h"
-#include "trust/signature.h"
+#include "lib/trust/signature.h"
 
 struct inquiry;
 struct node;

@@ -21,7 +21,7 @@
 #include "daemon/status/health_rules.h"
 #include "daemon/status/status.h"
 #include "daemon/raft/transport.h"
-#include "trust/signature.h"
+#include "lib/trust/signature.h"
 
 #define PEER_TICK_MS 100
 #define PEER_IDLE_MS 500 /* between the reports of an idle node */

@@ -13,7 +13,7 @@
 #include "daemon/base/log.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"
-#include "trust/pepper.h"
+#include "lib/trust/pepper.h"
 
 #define REPEAT_MS 250
 #define SAVE_AGAIN_MS 1000

@@ -1,9 +1,9 @@
 /* Shuts a removed machine out, although it keeps the cluster's secret and perhaps the authority.
  *
- * - Each member has its public key (trust/signature.h) in the registry: node-NUMBER is the key, followed by
+ * - Each member has its public key (lib/trust/signature.h) in the registry: node-NUMBER is the key, followed by
  *   " authority" if the node has ever held that.
  * - Once a node has left Raft's configuration, and so gets no more entries, its key no longer counts, and the
- *   leader writes a new pepper (trust/pepper.h).
+ *   leader writes a new pepper (lib/trust/pepper.h).
  * - From then on a certificate alone admits no node. It must be signed with that member's key, or come with a proof
  *   of the pepper. The first serves a member that has missed the removal; the second one whose key this node has missed.
  * - Guests' keys and the group's token are made with the pepper. Other tokens: tokens.h.
@@ -12,7 +12,7 @@
 #ifndef FLOTILLA_REMOVAL_H
 #define FLOTILLA_REMOVAL_H
 
-#include "trust/pepper.h"
+#include "lib/trust/pepper.h"
 
 struct channel;
 struct known_member;
@@ -34,7 +34,7 @@ bool removal_shut_out(struct node *n, struct shut_out *s, uint32_t id, const cha
 /* Has this member left Raft's configuration, rather than not entered it yet? */
 bool removal_has_left(const struct node *n, const struct known_member *k);
 
-/* May a removed machine have this secret of the node's? If so, may the signer (trust/signature.h) still use it? */
+/* May a removed machine have this secret of the node's? If so, may the signer (lib/trust/signature.h) still use it? */
 bool removal_exposes(const struct node *n, const uint8_t secret[SECRET_BYTES]);
 bool removal_trusts_signer(const struct node *n, const char *signer);
 

@@ -1,4 +1,4 @@
-/* Spreads and stores the names of revoked tokens (trust/denylist.h).
+/* Spreads and stores the names of revoked tokens (lib/trust/denylist.h).
  *
  * - A node sends its list on each new link, and to all members when the list has changed.
  * - The receiver merges it into its own, and refuses those tokens at once.

@@ -6,15 +6,15 @@
  * PEPPER: the index of the last removal before it was recorded. KEY: the public key of each machine that it has admitted.
  *
  * The command records what it makes, and a node what it sees in use. Once a removal has exposed a secret
- * (trust/pepper.h), nodes record nothing more of that secret by themselves, and accept only the recorded tokens.
+ * (lib/trust/pepper.h), nodes record nothing more of that secret by themselves, and accept only the recorded tokens.
  * The command's own token then needs the signature of a member, or of a machine that has been admitted since.
  * Loop thread only. */
 #ifndef FLOTILLA_TOKENS_H
 #define FLOTILLA_TOKENS_H
 
 #include "core/registry_table.h"
-#include "trust/invitation.h"
-#include "trust/token.h"
+#include "lib/trust/invitation.h"
+#include "lib/trust/token.h"
 
 #define TOKENS_PREFIX "token/"
 

@@ -5,7 +5,7 @@
 
 #include "core/secure.h"
 #include "daemon/base/channel.h"
-#include "trust/secret.h"
+#include "lib/trust/secret.h"
 
 extern const struct seal guest_seal; /* its state is a struct secure, malloc'd */
 

@@ -26,7 +26,7 @@
 #include "core/handshake.h"
 #include "core/wire.h"
 #include "daemon/base/channel.h"
-#include "trust/signature.h"
+#include "lib/trust/signature.h"
 
 #define TRANSPORT_COPY_RETRY_MS 1000 /* after FLO_DUPLICATE: each attempt costs the original a handshake */
 #define TRANSPORT_ANYBODY 0 /* as the id of a probe: any member may answer it */

@@ -20,7 +20,7 @@
 #include "daemon/sql/past.h"
 #include "daemon/sql/unistr.h"
 #include "daemon/sql/worker.h"
-#include "dialect/library.h"
+#include "lib/dialect/library.h"
 
 #define COMPILED_TEXT_MAX 8192 /* longer statements are not kept */
 

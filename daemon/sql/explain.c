@@ -8,7 +8,7 @@
 #include "core/error.h"
 #include "daemon/sql/limits.h"
 #include "daemon/sql/pragmas.h"
-#include "dialect/dialect.h"
+#include "lib/dialect/dialect.h"
 
 static const char text_stops[] = "this node is stopping; nothing was written: ask another node";
 

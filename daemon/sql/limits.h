@@ -12,7 +12,7 @@
 #include <sqlite3.h>
 
 #include "daemon/sql/frames.h"
-#include "history/page_source.h"
+#include "lib/history/page_source.h"
 
 /* Once, before anything in the process uses JSON: count its memory with SQLite's. */
 void sql_limits_count_json(void);

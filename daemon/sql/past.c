@@ -9,7 +9,7 @@
 #include "core/error.h"
 #include "daemon/sql/limits.h"
 #include "daemon/sql/worker.h"
-#include "history/versions.h"
+#include "lib/history/versions.h"
 
 struct sql_past
 {

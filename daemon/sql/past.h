@@ -1,4 +1,4 @@
-/* A connection that reads a past moment straight from the node's history (history/versions.h).
+/* A connection that reads a past moment straight from the node's history (lib/history/versions.h).
  *
  * If the history fails it, the whole request is answered with SQL_PAST_DAMAGED or SQL_PAST_LOST. The
  * daemon then builds the moment's file, which either works or says what to ask for instead. */

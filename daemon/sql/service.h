@@ -91,7 +91,7 @@ struct sql_job
     uint32_t timeout_ms;       /* 0: as all */
     bool may_write;            /* the caller's role; set before sql_job_body */
     struct claim claim;        /* whose share it uses; set then, too */
-    uint64_t history_from;     /* the caller's reach (history/reach.h), for flotilla_changes() */
+    uint64_t history_from;     /* the caller's reach (lib/history/reach.h), for flotilla_changes() */
     bool is_forwarded;         /* by another node */
     bool had_database;         /* this node knew its database when it came */
     bool begins_to_write;      /* so it needs the write lock at once */

@@ -22,7 +22,7 @@
 #include "daemon/base/owner.h"
 #include "daemon/sql/limits.h"
 #include "daemon/sql/worker_slots.h"
-#include "dialect/library.h"
+#include "lib/dialect/library.h"
 
 /* ---- The extension ------------------------------------------------------- */
 

@@ -1,11 +1,11 @@
-/* archive/age.h for files of any size, to compare it with age itself:
+/* lib/archive/age.h for files of any size, to compare it with age itself:
  *
  *   age_file -r RECIPIENTS FROM TO
  *   age_file -i KEY-FILE FROM TO */
 #include <fcntl.h>
 #include <sodium.h>
 
-#include "archive/age.h"
+#include "lib/archive/age.h"
 #include "core/error.h"
 #include "core/moment.h"
 

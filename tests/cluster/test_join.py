@@ -27,7 +27,7 @@ from harness import wait_for
 from machines import JoinTest, blocks, voters
 
 NOBODY = 65534
-PROOF, END = slice(-32, None), slice(-72, -64)  # trust/invitation.h
+PROOF, END = slice(-32, None), slice(-72, -64)  # lib/trust/invitation.h
 
 
 def decode(invitation):

@@ -11,9 +11,9 @@
 #include "daemon/http/access.h"
 #include "daemon/members/tokens.h"
 #include "tests/fuzz/fuzz.h"
-#include "trust/denylist.h"
-#include "trust/invitation.h"
-#include "trust/pepper.h"
+#include "lib/trust/denylist.h"
+#include "lib/trust/invitation.h"
+#include "lib/trust/pepper.h"
 
 #define INPUT_MAX 1000
 

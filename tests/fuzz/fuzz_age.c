@@ -7,8 +7,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "archive/age.h"
-#include "archive/store.h"
+#include "lib/archive/age.h"
+#include "lib/archive/store.h"
 #include "core/error.h"
 #include "core/fileio.h"
 #include "tests/fuzz/fuzz.h"

@@ -1,16 +1,16 @@
-/* Rows from pages (changes/differ.h). The input is a log: each frame is a byte and a page of 512 bytes.
+/* Rows from pages (lib/btree/differ.h). The input is a log: each frame is a byte and a page of 512 bytes.
  * The byte is the page's number minus 1, plus COMMIT, plus RESUME if a new differ is to take over.
  *
  *  - only pages that exist are read, and every step ends
  *  - every change is well formed, and an update changes a value but not the key
  *  - a step succeeds, or says what is wrong with the database
- *  - wiping (changes/wipe.h) ends, too, and stays within the pages */
+ *  - wiping (lib/btree/wipe.h) ends, too, and stays within the pages */
 #include <stdlib.h>
 #include <string.h>
 #include <xxhash.h>
 
-#include "changes/layout.h"
-#include "changes/wipe.h"
+#include "lib/btree/layout.h"
+#include "lib/btree/wipe.h"
 #include "core/error.h"
 #include "core/moment.h"
 #include "tests/fuzz/fuzz.h"

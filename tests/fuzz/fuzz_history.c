@@ -22,12 +22,12 @@
 #include <unistd.h>
 #include <xxhash.h>
 
-#include "archive/roster.h"
-#include "archive/s3_answer.h"
-#include "archive/s3_verdict.h"
+#include "lib/archive/roster.h"
+#include "lib/archive/s3_answer.h"
+#include "lib/archive/s3_verdict.h"
 #include "core/error.h"
-#include "history/digest.h"
-#include "history/versions.h"
+#include "lib/history/digest.h"
+#include "lib/history/versions.h"
 #include "tests/fuzz/fuzz.h"
 
 #define NOW_US (1800000000 * SECOND_US)

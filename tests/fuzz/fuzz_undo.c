@@ -8,7 +8,7 @@
 #include "cli/import.h"
 #include "cli/undo/undo.h"
 #include "core/plain_text.h"
-#include "dialect/term.h"
+#include "lib/dialect/term.h"
 #include "tests/fuzz/fuzz.h"
 
 int read_from_nodes(struct consumer *c);

@@ -80,9 +80,9 @@ FUZZ_SECONDS = 10
 FUZZ_CFLAGS = -g -O1 -fno-omit-frame-pointer \
     -fsanitize=address,undefined -fno-sanitize-recover=undefined
 FUZZ_LIBRARY = $(patsubst %.c,fuzz-build/%.o,$(filter %.c, \
-    $(core_libcore_a_SOURCES) $(trust_libtrust_a_SOURCES) $(changes_libdiffer_a_SOURCES) \
-    $(history_libtrack_a_SOURCES) $(archive_libstore_a_SOURCES) $(daemon_libdaemon_a_SOURCES)) \
-    $(filter %.c,$(dialect_libdialect_a_SOURCES)) $(FUZZ_PROMPT) $(FUZZ_UNDO) tests/fuzz/fixture.c)
+    $(core_libcore_a_SOURCES) $(lib_trust_libtrust_a_SOURCES) $(lib_btree_libbtree_a_SOURCES) \
+    $(lib_history_libtrack_a_SOURCES) $(lib_archive_libstore_a_SOURCES) $(daemon_libdaemon_a_SOURCES)) \
+    $(filter %.c,$(lib_dialect_libdialect_a_SOURCES)) $(FUZZ_PROMPT) $(FUZZ_UNDO) tests/fuzz/fixture.c)
 
 fuzz-build/%.o: $(srcdir)/%.c
 	@mkdir -p $(@D)

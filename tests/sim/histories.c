@@ -5,7 +5,7 @@
 
 #include "core/error.h"
 #include "daemon/history/history.h"
-#include "history/replay.h"
+#include "lib/history/replay.h"
 #include "tests/sim/sim.h"
 
 #define FILL_US 90000000 /* a member that was silent is asked again after a minute */

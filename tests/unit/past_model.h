@@ -3,10 +3,10 @@
 #ifndef FLOTILLA_TESTS_PAST_MODEL_H
 #define FLOTILLA_TESTS_PAST_MODEL_H
 
-#include "archive/choice.h"
-#include "archive/feed.h"
+#include "lib/archive/choice.h"
+#include "lib/archive/feed.h"
 #include "daemon/history/recorder.h"
-#include "history/rewind.h"
+#include "lib/history/rewind.h"
 
 #define PAST_DB "tenants/a 1~%.db"
 #define PAST_PAGE 512

@@ -1,4 +1,4 @@
-/* The archive's stores (archive/store.h): a directory, what S3's answers mean, and which keys and
+/* The archive's stores (lib/archive/store.h): a directory, what S3's answers mean, and which keys and
  * endpoint are chosen. ../cluster/test_s3.py has the requests.
  *
  * The linker sends some calls here (--wrap), to stand in for poorer file systems, for systemd's
@@ -17,10 +17,10 @@
 
 #include <cmocka.h>
 
-#include "archive/line.h"
-#include "archive/s3_verdict.h"
+#include "lib/archive/line.h"
+#include "lib/archive/s3_verdict.h"
 #include "core/error.h"
-#include "history/io.h"
+#include "lib/history/io.h"
 
 #define ERROR(code) "<Error><Code>" code "</Code></Error>"
 #define KEYS(id) "aws_access_key_id = " id "\naws_secret_access_key = s\n"

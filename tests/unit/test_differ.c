@@ -12,7 +12,7 @@
 #include <cmocka.h>
 #include <xxhash.h>
 
-#include "changes/differ.h"
+#include "lib/btree/differ.h"
 #include "core/error.h"
 #include "core/moment.h"
 #include "tests/unit/effort.h"

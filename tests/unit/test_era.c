@@ -6,8 +6,8 @@
 #include <cmocka.h>
 
 #include "core/error.h"
-#include "history/aging.h"
-#include "history/era.h"
+#include "lib/history/aging.h"
+#include "lib/history/era.h"
 
 #define BEGIN_US (1800000000 * SECOND_US)
 #define HOUR_US (3600 * SECOND_US)

@@ -13,7 +13,7 @@
 
 #include <cmocka.h>
 
-#include "archive/s3_signature.h"
+#include "lib/archive/s3_signature.h"
 #include "core/error.h"
 #include "tests/unit/past_model.h"
 

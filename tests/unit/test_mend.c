@@ -1,4 +1,4 @@
-/* Recorders fill the gaps in their tracks from each other (daemon/history/recorder_mend.c, history/excerpt.c). The
+/* Recorders fill the gaps in their tracks from each other (daemon/history/recorder_mend.c, lib/history/excerpt.c). The
  * test stands in for the mender and the network. */
 #include <inttypes.h>
 #include <setjmp.h>

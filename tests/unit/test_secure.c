@@ -29,8 +29,8 @@
 #include "daemon/base/log.h"
 #include "daemon/raft/tls.h"
 #include "daemon/raft/transport_impl.h"
-#include "trust/issue.h"
-#include "trust/signature.h"
+#include "lib/trust/issue.h"
+#include "lib/trust/signature.h"
 
 #define LIMIT_MS 10000
 

@@ -1,4 +1,4 @@
-/* Certificates, secrets and tokens (trust/): what is made can be read, and nothing else. */
+/* Certificates, secrets and tokens (lib/trust/): what is made can be read, and nothing else. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -15,14 +15,14 @@
 #include <unistd.h>
 
 #include "core/error.h"
-#include "trust/bundle.h"
-#include "trust/denylist.h"
-#include "trust/guest_keys.h"
-#include "trust/invitation.h"
-#include "trust/issue.h"
-#include "trust/pem.h"
-#include "trust/renew.h"
-#include "trust/token.h"
+#include "lib/trust/bundle.h"
+#include "lib/trust/denylist.h"
+#include "lib/trust/guest_keys.h"
+#include "lib/trust/invitation.h"
+#include "lib/trust/issue.h"
+#include "lib/trust/pem.h"
+#include "lib/trust/renew.h"
+#include "lib/trust/token.h"
 
 #define DAY_S 86400
 

@@ -15,8 +15,8 @@
 #include "core/parcel.h"
 #include "core/txn_builder.h"
 #include "core/wal.h"
-#include "history/digest.h"
-#include "history/versions.h"
+#include "lib/history/digest.h"
+#include "lib/history/versions.h"
 #include "tests/unit/past_model.h"
 
 #define SEEDS 3
