@@ -25,7 +25,7 @@ EXTRA_DIST = README.md CONTRIBUTING.md autogen.sh quickstart .ci/run .gitignore 
     .dockerignore build-aux/commit build-aux/compiler build-aux/install-packages build-aux/source-files \
     build-aux/test-summary
 
-include core/local.mk
+include lib/local.mk
 include lib/trust/local.mk
 include lib/history/local.mk
 include lib/btree/local.mk

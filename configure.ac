@@ -2,7 +2,7 @@ dnl Flotilla: a replicated SQLite. See README.md.
 AC_PREREQ([2.69])
 dnl The version is set in package.json, because npm can read it from nowhere else.
 AC_INIT([flotilla], m4_bregexp(m4_quote(m4_include([package.json])), ["version": "\([^"]*\)"], [\1]))
-AC_CONFIG_SRCDIR([core/replica.h])
+AC_CONFIG_SRCDIR([lib/replica/replica.h])
 AC_CONFIG_AUX_DIR([build-aux])
 AM_INIT_AUTOMAKE([foreign subdir-objects tar-ustar -Wall -Wno-portability])
 AM_SILENT_RULES([yes])

@@ -10,7 +10,7 @@
 #include "cli/fetch.h"
 #include "cli/process.h"
 #include "cli/proxy.h"
-#include "core/process_state.h"
+#include "lib/base/process_state.h"
 
 #define GONE_MS 40000   /* a process to end: draining takes a while */
 #define LOW_MS 15000    /* a node to say that its disk is low */

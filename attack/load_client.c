@@ -14,7 +14,7 @@
 
 #include "attack/load.h"
 #include "cli/process.h"
-#include "core/clock.h"
+#include "lib/base/clock.h"
 
 #define NAP_MS 1
 #define READY_MS 60000

@@ -28,7 +28,7 @@
 
 #include "attack/load.h"
 #include "cli/fetch.h"
-#include "core/clock.h"
+#include "lib/base/clock.h"
 
 #define AGAIN_MS 50
 #define ANSWER_MS 15000L /* longer than a node's own limit */

@@ -22,7 +22,7 @@
 
 #include "attack/load.h"
 #include "cli/process.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define RESOLVE_MS 20000
 #define AGAIN_MS 30 /* between two tries, and two questions */

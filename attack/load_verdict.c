@@ -26,7 +26,7 @@
 #include "attack/load.h"
 #include "cli/fetch.h"
 #include "cli/files.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define POLL_MS 100
 #define BUSY_MS 10000

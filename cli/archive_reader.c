@@ -12,7 +12,7 @@
 #include "cli/files.h"
 #include "cli/own_node.h"
 #include "cli/own_sqlite.h"
-#include "core/clock.h"
+#include "lib/base/clock.h"
 
 #define CLUSTERS_ROOM ((size_t)2 * CLUSTERS_MAX) /* some may have lost their rosters */
 #define ROSTER_TRIES 3

@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "core/moment.h"
+#include "lib/base/moment.h"
 
 #define YEAR_2020_S 1577836800
 

@@ -11,8 +11,8 @@
 #include "cli/cli.h"
 #include "cli/files.h"
 #include "cli/trusted.h"
-#include "core/error.h"
-#include "core/fileio.h"
+#include "lib/base/error.h"
+#include "lib/base/fileio.h"
 #include "lib/trust/bundle.h"
 #include "lib/trust/issue.h"
 

@@ -3,7 +3,7 @@
 #ifndef FLOTILLA_CLI_AUTHORITY_H
 #define FLOTILLA_CLI_AUTHORITY_H
 
-#include "core/nodefile.h"
+#include "lib/directory/nodefile.h"
 #include "lib/trust/issue.h"
 
 #define INSTALLED_AUTHORITY INSTALLED_DIR "/" AUTHORITY_FILE

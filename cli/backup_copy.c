@@ -17,10 +17,10 @@
 #include "cli/backup_mode.h"
 #include "cli/check.h"
 #include "cli/databases.h"
-#include "core/db_place.h"
-#include "core/error.h"
-#include "core/fileio.h"
-#include "core/moment.h"
+#include "lib/directory/db_place.h"
+#include "lib/base/error.h"
+#include "lib/base/fileio.h"
+#include "lib/base/moment.h"
 
 /* ---- The files ----------------------------------------------------------- */
 

@@ -10,8 +10,8 @@
 
 #include "cli/authority.h"
 #include "cli/files.h"
-#include "core/dirfile.h"
-#include "core/error.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
 #include "lib/trust/guest_keys.h"
 #include "lib/trust/pepper.h"
 #include "lib/trust/renew.h"

@@ -17,7 +17,7 @@
 #include "cli/login.h"
 #include "cli/own_node.h"
 #include "cli/targets.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/trust/bundle.h"
 #include "lib/trust/token.h"
 

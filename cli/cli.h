@@ -8,8 +8,8 @@
 #include <stdint.h>
 #include <stdio.h>
 
-#include "core/clock.h"
-#include "core/mem.h"
+#include "lib/base/clock.h"
+#include "lib/base/mem.h"
 
 /* Documented in flotilla(1). */
 enum cli_exit {
@@ -251,7 +251,7 @@ char *shell_word(const char *text);
 char *directory_of(const char *path);
 
 /* As fprintf, for text that others wrote: names, paths, messages. Like complaints and tables, it
- * shows what a terminal would obey as '?' (core/plain_text.h). Lines stay lines. */
+ * shows what a terminal would obey as '?' (lib/base/plain_text.h). Lines stay lines. */
 void say(FILE *f, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 /* After the sentence that says what will be lost: has the user typed that name? what: "its name".

@@ -14,8 +14,8 @@
 #include "cli/own_sqlite.h"
 #include "cli/status_databases.h"
 #include "cli/targets.h"
-#include "core/db_place.h"
-#include "core/dirfile.h"
+#include "lib/directory/db_place.h"
+#include "lib/base/dirfile.h"
 
 #define STALL_S 30
 #define PASSES_MAX 5

@@ -11,8 +11,8 @@
 #include "cli/fetch.h"
 #include "cli/own_node.h"
 #include "cli/targets.h"
-#include "core/error.h"
-#include "core/nodefile.h"
+#include "lib/base/error.h"
+#include "lib/directory/nodefile.h"
 #include "lib/trust/bundle.h"
 #include "lib/trust/issue.h"
 

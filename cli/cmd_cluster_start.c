@@ -21,7 +21,7 @@
 #include "cli/process.h"
 #include "cli/proxy.h"
 #include "cli/start.h"
-#include "core/home_record.h"
+#include "lib/directory/home_record.h"
 
 #define READY_S 30
 #define POLL_MS 100

@@ -7,8 +7,8 @@
 #include "cli/databases.h"
 #include "cli/history.h"
 #include "cli/targets.h"
-#include "core/clock.h"
-#include "core/moment.h"
+#include "lib/base/clock.h"
+#include "lib/base/moment.h"
 
 #define ASK_S 30
 #define COUNT_MAX 1000

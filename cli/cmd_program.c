@@ -13,7 +13,7 @@
 #include "cli/login.h"
 #include "cli/status_programs.h"
 #include "cli/targets.h"
-#include "core/program.h"
+#include "lib/format/program.h"
 
 #define ELECTION_MS 5000
 #define POLL_MS 100

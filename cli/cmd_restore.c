@@ -14,9 +14,9 @@
 #include "cli/files.h"
 #include "cli/own_sqlite.h"
 #include "cli/restore.h"
-#include "core/clock.h"
-#include "core/error.h"
-#include "core/wire.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
+#include "lib/wire/wire.h"
 #include "lib/dialect/dialect.h"
 
 static const char usage[] =

@@ -16,7 +16,7 @@
 #include "cli/verdicts.h"
 #include "cli/verify_integrity.h"
 #include "cli/verify_nodes.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "attack/history/check.h"
 
 #define PARTS_MAX 64u /* files in one list */

@@ -25,7 +25,7 @@
 #include "cli/roster.h"
 #include "cli/targets.h"
 #include "cli/watch_text.h"
-#include "core/clock.h"
+#include "lib/base/clock.h"
 
 #define INTERVAL_MS 1000
 #define ASK_MS_MAX 1000

@@ -9,8 +9,8 @@
 #include "cli/import.h"
 #include "cli/layout.h"
 #include "cli/own_node.h"
-#include "core/dirfile.h"
-#include "core/home_record.h"
+#include "lib/base/dirfile.h"
+#include "lib/directory/home_record.h"
 
 #define ACCEPTED_MS 3000 /* for a daemon that has just started on a restored directory */
 #define POLL_MS 50

@@ -7,7 +7,7 @@
 
 #include "cli/cli.h"
 #include "cli/fetch.h"
-#include "core/db_name.h"
+#include "lib/base/db_name.h"
 
 /* How many the cluster has, and whether the node has left some out. */
 size_t databases_total(json_t *status);
@@ -36,10 +36,10 @@ bool databases_check_text(const char *command, const char *typed);
 /* Tell the user that the text fits both of these names, and what to type instead. */
 void databases_complain_of_two(const char *typed, const char *one, const char *other);
 
-/* Its name as in core/db_name.h. False: the node has said nonsense. */
+/* Its name as in lib/base/db_name.h. False: the node has said nonsense. */
 bool database_key(json_t *database, char key[DB_NAME_MAX + 1]);
 
-/* The database in the list that has this name of core/db_name.h, or NULL. */
+/* The database in the list that has this name of lib/base/db_name.h, or NULL. */
 json_t *database_with_key(json_t *status, const char *key);
 
 /* How to ask its node for exactly this one; malloc'd. Once it is gone, its name may mean another. */

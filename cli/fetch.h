@@ -47,7 +47,7 @@ struct fetch
     char *body;      /* owned, NUL-terminated; "" when there was none */
     size_t n;
     json_t *json; /* owned; NULL when the body is not JSON. Unless verbatim, its strings are plain
-                     text: nothing in them is obeyed by a terminal (core/plain_text.h) */
+                     text: nothing in them is obeyed by a terminal (lib/base/plain_text.h) */
 };
 
 /* base: "host:port" or a URL; path starts with '/'. */

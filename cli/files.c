@@ -9,9 +9,9 @@
 
 #include "cli/cli.h"
 #include "cli/trusted.h"
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/fileio.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/base/fileio.h"
 
 /* ---- New files ---------------------------------------------------------------------------- */
 

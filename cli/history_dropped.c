@@ -6,8 +6,8 @@
 
 #include "cli/databases.h"
 #include "cli/history.h"
-#include "core/moment.h"
-#include "core/nodefile.h"
+#include "lib/base/moment.h"
+#include "lib/directory/nodefile.h"
 
 /* The last time at which the database is known to have existed. */
 static const char *end_of(json_t *entry)

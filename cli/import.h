@@ -9,8 +9,8 @@
 #include <stdint.h>
 
 #include "cli/progress.h"
-#include "core/db_name.h"
-#include "core/position.h"
+#include "lib/base/db_name.h"
+#include "lib/base/position.h"
 
 #define IMPORT_TIMEOUT_S 30
 
@@ -55,7 +55,7 @@ bool import_is_member(json_t *status, const char *dir);
 /* True if that node has the database, or a history of it. */
 bool import_knows(const char *dir, const char *name);
 
-/* The database that is meant (core/db_name.h) by what was given, which databases_check_text has
+/* The database that is meant (lib/base/db_name.h) by what was given, which databases_check_text has
  * passed: one that the node in dir has; with or_dropped, one in its history; or a new one. False
  * after a complaint, if that is in doubt. */
 bool import_name(const char *dir, const char *given, bool or_dropped, char name[DB_NAME_MAX + 1]);

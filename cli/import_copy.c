@@ -24,8 +24,8 @@
 
 #include "cli/cli.h"
 #include "cli/process.h"
-#include "core/error.h"
-#include "core/moment_ask.h"
+#include "lib/base/error.h"
+#include "lib/wire/moment_ask.h"
 #include "lib/dialect/dialect.h"
 
 #define AGAIN_MS 100

@@ -13,9 +13,9 @@
 #include "cli/import.h"
 #include "cli/layout.h"
 #include "cli/own_node.h"
-#include "core/client.h"
-#include "core/dirfile.h"
-#include "core/error.h"
+#include "lib/wire/client.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
 #include "lib/history/track.h"
 
 #define CONNECT_MS 2000

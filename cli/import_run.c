@@ -11,7 +11,7 @@
 #include "cli/databases.h"
 #include "cli/files.h"
 #include "cli/import.h"
-#include "core/wire.h"
+#include "lib/wire/wire.h"
 
 /* The node's user could have root write over any database of the machine. */
 static int check_replica(const char *path)

@@ -14,9 +14,9 @@
 #include "cli/check.h"
 #include "cli/cli.h"
 #include "cli/files.h"
-#include "core/error.h"
-#include "core/replica.h"
-#include "core/wal.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
+#include "lib/format/wal.h"
 #include "lib/dialect/dialect.h"
 
 #define BUSY_MS 5000

@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "cli/cli.h"
-#include "core/plain_text.h"
+#include "lib/base/plain_text.h"
 #include "lib/dialect/dialect.h"
 #include "lib/dialect/library.h"
 

@@ -10,9 +10,9 @@
 
 #include "cli/files.h"
 #include "cli/trusted.h"
-#include "core/db_place.h"
-#include "core/dirfile.h"
-#include "core/home_record.h"
+#include "lib/directory/db_place.h"
+#include "lib/base/dirfile.h"
+#include "lib/directory/home_record.h"
 
 static int bad_file(const char *path, const char *why)
 {

@@ -15,7 +15,7 @@
 #include <limits.h>
 
 #include "cli/cli.h"
-#include "core/nodefile.h"
+#include "lib/directory/nodefile.h"
 
 #define LAYOUT_DIR "./run"
 #define LAYOUT_NODES 3

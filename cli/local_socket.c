@@ -9,9 +9,9 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
-#include "core/address.h"
-#include "core/error.h"
-#include "core/nodefile.h"
+#include "lib/wire/address.h"
+#include "lib/base/error.h"
+#include "lib/directory/nodefile.h"
 
 struct known
 {

@@ -16,11 +16,11 @@
 #include "cli/layout.h"
 #include "cli/route.h"
 #include "cli/trusted.h"
-#include "core/address.h"
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/setting_file.h"
-#include "core/textfile.h"
+#include "lib/wire/address.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/base/setting_file.h"
+#include "lib/base/textfile.h"
 #include "lib/trust/issue.h"
 
 #define CONFIG_FILE SETTINGS_DIR "/" SETTINGS_FILE

@@ -10,7 +10,7 @@
 #include "cli/layout.h"
 #include "cli/own_node.h"
 #include "cli/trusted.h"
-#include "core/textfile.h"
+#include "lib/base/textfile.h"
 #include "lib/dialect/library.h"
 
 char **own_sqlite_argv;

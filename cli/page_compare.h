@@ -11,7 +11,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "core/nodefile.h"
+#include "lib/directory/nodefile.h"
 
 
 #define COMPARE_WINDOW 65536u

@@ -14,9 +14,9 @@
 #include <unistd.h>
 
 #include "cli/files.h"
-#include "core/fileio.h"
-#include "core/process_state.h"
-#include "core/sibling.h"
+#include "lib/base/fileio.h"
+#include "lib/base/process_state.h"
+#include "lib/base/sibling.h"
 
 #define TAIL_LINES 5
 #define POLL_MS 20

@@ -15,7 +15,7 @@
 
 #include "cli/files.h"
 #include "cli/process.h"
-#include "core/sibling.h"
+#include "lib/base/sibling.h"
 
 #define NAME "flotilla-faultproxy"
 #define READY_MS 5000

@@ -8,7 +8,7 @@
 #include "cli/backup_copy.h"
 #include "cli/files.h"
 #include "cli/restore.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 
 static bool has_same_bytes(const char *path, const struct draft *d)
 {

@@ -19,9 +19,9 @@
 #include "cli/own_node.h"
 #include "cli/restore.h"
 #include "cli/targets.h"
-#include "core/error.h"
-#include "core/moment_ask.h"
-#include "core/wal.h"
+#include "lib/base/error.h"
+#include "lib/wire/moment_ask.h"
+#include "lib/format/wal.h"
 #include "lib/history/io.h"
 
 #define CATCH_UP_MS 10000

@@ -8,9 +8,9 @@
 
 #include "cli/cli.h"
 #include "cli/import.h"
-#include "core/client.h"
-#include "core/error.h"
-#include "core/posfile.h"
+#include "lib/wire/client.h"
+#include "lib/base/error.h"
+#include "lib/format/posfile.h"
 
 #define SLACK_MS 2000
 #define AGAIN_MS 20

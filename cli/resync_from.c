@@ -11,7 +11,7 @@
 #include "cli/leader.h"
 #include "cli/targets.h"
 #include "cli/undecided.h"
-#include "core/wire.h"
+#include "lib/wire/wire.h"
 
 #define POLL_MS 200
 #define BEGIN_MS 15000 /* within which node N's copy must be the database */

@@ -7,7 +7,7 @@
 #include "cli/authority.h"
 #include "cli/login.h"
 #include "cli/targets.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/trust/issue.h"
 #include "lib/trust/pem.h"
 #include "lib/trust/token.h"

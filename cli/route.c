@@ -5,7 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 bool route_find(struct route *r, const char *address)
 {

@@ -2,7 +2,7 @@
 #ifndef FLOTILLA_CLI_ROUTE_H
 #define FLOTILLA_CLI_ROUTE_H
 
-#include "core/address.h"
+#include "lib/wire/address.h"
 
 /* Both ends as numbers, without ports. */
 struct route

@@ -7,8 +7,8 @@
 #include <stdint.h>
 
 #include "cli/fetch.h"
-#include "core/address.h"
-#include "core/nodefile.h"
+#include "lib/wire/address.h"
+#include "lib/directory/nodefile.h"
 
 
 #define SNAPSHOT_BUCKETS_MAX 32

@@ -13,7 +13,7 @@
 #include "cli/files.h"
 #include "cli/start.h"
 #include "cli/trusted.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/trust/bundle.h"
 #include "lib/trust/issue.h"
 

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "cli/cli.h"
-#include "core/local_files.h"
+#include "lib/directory/local_files.h"
 
 static void show_entry(long long node, json_t *entry)
 {

@@ -1,4 +1,4 @@
-/* The part of `flotilla status` that lists each node's local files (core/local_files.h). */
+/* The part of `flotilla status` that lists each node's local files (lib/directory/local_files.h). */
 #ifndef FLOTILLA_CLI_STATUS_LOCAL_FILES_H
 #define FLOTILLA_CLI_STATUS_LOCAL_FILES_H
 

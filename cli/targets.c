@@ -10,7 +10,7 @@
 #include "cli/login.h"
 #include "cli/own_node.h"
 #include "cli/roster.h"
-#include "core/address.h"
+#include "lib/wire/address.h"
 
 static const char help[] =
     "\n"

@@ -4,7 +4,7 @@
 
 #include "cli/cli.h"
 #include "cli/fetch.h"
-#include "core/nodefile.h"
+#include "lib/directory/nodefile.h"
 
 struct targets
 {

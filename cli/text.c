@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
-#include "core/plain_text.h"
+#include "lib/base/plain_text.h"
 
 const char *cli_program = "flotilla";
 

@@ -14,7 +14,7 @@
 
 #include <sys/types.h>
 
-#include "core/nodefile.h"
+#include "lib/directory/nodefile.h"
 
 #define SETTINGS_DIR "/etc/flotilla" /* of the installed node; `init --dir` uses the node's directory */
 #define SETTINGS_FILE "flotillad.conf"

@@ -17,7 +17,7 @@
 #include "cli/integrity.h"
 #include "cli/roster.h"
 #include "cli/targets.h"
-#include "core/plain_text.h"
+#include "lib/base/plain_text.h"
 #include "lib/dialect/dialect.h"
 
 #define TIMEOUT_S 30

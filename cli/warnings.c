@@ -7,7 +7,7 @@
 
 #include "cli/cli.h"
 #include "cli/login.h"
-#include "core/entry.h"
+#include "lib/format/entry.h"
 
 #define DAY_S 86400
 #define WARN_DAYS 42 /* as the nodes do */

@@ -9,7 +9,7 @@
 #include "cli/large_text.h"
 #include "cli/fetch.h"
 #include "cli/status_programs.h"
-#include "core/plain_text.h"
+#include "lib/base/plain_text.h"
 
 /* ---- Events -------------------------------------------------------------- */
 

@@ -4,12 +4,12 @@
 #include <errno.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/home_record.h"
-#include "core/moment.h"
-#include "core/nodefile.h"
-#include "core/parcel.h"
-#include "core/plain_text.h"
+#include "lib/base/error.h"
+#include "lib/directory/home_record.h"
+#include "lib/base/moment.h"
+#include "lib/directory/nodefile.h"
+#include "lib/format/parcel.h"
+#include "lib/base/plain_text.h"
 #include "daemon/base/node.h"
 #include "daemon/config/config.h"
 #include "daemon/db/catalog.h"

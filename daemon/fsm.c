@@ -10,8 +10,8 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "core/entry.h"
-#include "core/error.h"
+#include "lib/format/entry.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/config/config.h"

@@ -6,7 +6,7 @@
  *   +------+-------+--------+------+----------+--------+---------------+
  *   | FLM1 | bytes | n      |format| XXH3-64  | index  | n databases   |
  *   +------+-------+--------+------+----------+--------+---------------+
- *   format: 7 once the log has reached that format (core/entry.h), else 0
+ *   format: 7 once the log has reached that format (lib/format/entry.h), else 0
  *   database: u16 length, name; u64 txid; u64 checksum; u32 pages;
  *             u32 page size; u32 n outcomes; n × (u64 txid, u64 commit_id);
  *             at most 64 outcomes, the newest; before them may stand some of
@@ -15,11 +15,11 @@
  *             database, struct lineage: index, term, index, term, …; and last, the
  *             row's shadows (daemon/db/catalog.h) unless they are 0
  *   behind the databases: u32 n members; u32 0;
- *             n × (u64 index of its record, the body of a MEMBER: core/entry.h)
+ *             n × (u64 index of its record, the body of a MEMBER: lib/format/entry.h)
  *   then, from format 5 on: u32 the last lease's number; u32 n;
  *             n × the body of a PROGRAM
  *   then, from format 6 on: the cluster's settings, as the body of a SETTING
- *   then, unless it is empty: the registry's text (core/registry_table.h), in the same form
+ *   then, unless it is empty: the registry's text (lib/format/registry_table.h), in the same form
  *
  * valid if and only if the magic matches, bytes is the buffer's length, the
  * hash is that of all that follows it, and these parts fill it but
@@ -32,9 +32,9 @@
 
 #include <raft.h>
 
-#include "core/buf.h"
-#include "core/position.h"
-#include "core/wire.h"
+#include "lib/base/buf.h"
+#include "lib/base/position.h"
+#include "lib/wire/wire.h"
 
 struct lineage;
 struct node;

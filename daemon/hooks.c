@@ -1,6 +1,6 @@
 /* How the parts of a node reach later ones: struct node_hooks. */
-#include "core/entry.h"
-#include "core/error.h"
+#include "lib/format/entry.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/changes/pull.h"
 #include "daemon/clients/session.h"

@@ -8,10 +8,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/db_place.h"
-#include "core/error.h"
-#include "core/home_record.h"
-#include "core/replica_xattr.h"
+#include "lib/directory/db_place.h"
+#include "lib/base/error.h"
+#include "lib/directory/home_record.h"
+#include "lib/replica/replica_xattr.h"
 #include "daemon/base/settings.h"
 #include "daemon/db/tree.h"
 #include "daemon/survivor.h"

@@ -16,9 +16,9 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "core/error.h"
-#include "core/home_record.h"
-#include "core/sigbus.h"
+#include "lib/base/error.h"
+#include "lib/directory/home_record.h"
+#include "lib/base/sigbus.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/base/log.h"
 #include "daemon/base/log_file.h"

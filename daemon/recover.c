@@ -25,10 +25,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/parcel.h"
-#include "core/plain_text.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/format/parcel.h"
+#include "lib/base/plain_text.h"
 #include "daemon/base/node.h"
 #include "daemon/fsm.h"
 #include "daemon/raft/begin.h"

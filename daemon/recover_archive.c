@@ -7,7 +7,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "core/plain_text.h"
+#include "lib/base/plain_text.h"
 #include "daemon/history/archiver.h"
 #include "daemon/history/memo.h"
 #include "daemon/survivor.h"

@@ -3,11 +3,11 @@
 
 #include <inttypes.h>
 
-#include "core/db_place.h"
-#include "core/error.h"
-#include "core/parcel.h"
-#include "core/plain_text.h"
-#include "core/replica.h"
+#include "lib/directory/db_place.h"
+#include "lib/base/error.h"
+#include "lib/format/parcel.h"
+#include "lib/base/plain_text.h"
+#include "lib/replica/replica.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 

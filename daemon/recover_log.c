@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/fsm.h"
 
 static int add(struct name_list *chains, const char *name, const struct manifest_db *db)

@@ -3,8 +3,8 @@
 #ifndef FLOTILLA_RECOVER_LOG_H
 #define FLOTILLA_RECOVER_LOG_H
 
-#include "core/entry.h"
-#include "core/name_list.h"
+#include "lib/format/entry.h"
+#include "lib/base/name_list.h"
 #include "daemon/journal/journal.h"
 
 /* One database's transactions. Those of a dropped database of the same name are left out. */

@@ -3,7 +3,7 @@
 #ifndef FLOTILLA_SURVIVOR_H
 #define FLOTILLA_SURVIVOR_H
 
-#include "core/dirfile.h"
+#include "lib/base/dirfile.h"
 #include "daemon/base/settings.h"
 #include "daemon/recover_db.h"
 

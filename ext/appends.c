@@ -10,7 +10,7 @@
 #include <pthread.h>
 #include <stdint.h>
 
-#include "core/sql_token.h"
+#include "lib/base/sql_token.h"
 
 enum kind { UNKNOWN, OPENS_TO_WRITE, OPENS_TO_READ, MAKES_ROWID, INSERTS, SKIPS_ORPHANS, CALLS_TRIGGER, LOOKS_UP,
             COMPUTES, IS_HARMLESS, KINDS };

@@ -11,10 +11,10 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "core/changes_ask.h"
-#include "core/error.h"
+#include "lib/wire/changes_ask.h"
+#include "lib/base/error.h"
 
-/* The fields of a line (core/changes_ask.h), and then the arguments. */
+/* The fields of a line (lib/wire/changes_ask.h), and then the arguments. */
 enum column { TXID, FIRST_TXID, TIME, OP, TABLE_NAME, ROW_ID, KEY, BEFORE, AFTER, FROM_TXID, TO_TXID };
 #define N_FIELDS (AFTER + 1)
 

@@ -16,8 +16,8 @@
 
 #include <assert.h>
 
-#include "core/error.h"
-#include "core/wal.h"
+#include "lib/base/error.h"
+#include "lib/format/wal.h"
 #include "ext/lock_impl.h"
 #include "ext/wait_limit.h"
 

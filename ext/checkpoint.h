@@ -5,7 +5,7 @@
 
 #include <stdint.h>
 
-#include "core/wire.h"
+#include "lib/wire/wire.h"
 #include "ext/run.h"
 
 struct replicated;

@@ -1,4 +1,4 @@
-/* The client's side of a commit (core/commit_rules.h): it asks its daemon, and waits for the
+/* The client's side of a commit (lib/replica/commit_rules.h): it asks its daemon, and waits for the
  * answer.
  *
  *  - a held transaction: COMMIT, from the write of its commit frame (walfile.c)
@@ -17,11 +17,11 @@
 #include <string.h>
 #include <sys/random.h>
 
-#include "core/buf.h"
-#include "core/commit_id.h"
-#include "core/error.h"
-#include "core/this_process.h"
-#include "core/wal.h"
+#include "lib/base/buf.h"
+#include "lib/format/commit_id.h"
+#include "lib/base/error.h"
+#include "lib/base/this_process.h"
+#include "lib/format/wal.h"
 #include "ext/lock_impl.h"
 #include "ext/vdbe.h"
 

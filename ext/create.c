@@ -31,10 +31,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/buf.h"
-#include "core/error.h"
-#include "core/posfile.h"
-#include "core/replica.h"
+#include "lib/base/buf.h"
+#include "lib/base/error.h"
+#include "lib/format/posfile.h"
+#include "lib/replica/replica.h"
 
 #define FILE_MS 2000 /* for a file that the cluster knows and is not here */
 #define AGAIN_MS 10

@@ -7,9 +7,9 @@
 
 #include <stdio.h>
 
-#include "core/db_place.h"
-#include "core/error.h"
-#include "core/posfile.h"
+#include "lib/directory/db_place.h"
+#include "lib/base/error.h"
+#include "lib/format/posfile.h"
 
 #define SHARE_MS 2000
 

@@ -17,9 +17,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/sql_token.h"
-#include "core/wal.h"
+#include "lib/base/error.h"
+#include "lib/base/sql_token.h"
+#include "lib/format/wal.h"
 
 #define MAKE_MS 2000 /* to make it, for a connection that waits for no lock */
 #define AGAIN_MS 10

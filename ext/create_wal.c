@@ -8,8 +8,8 @@
 
 #include <string.h>
 
-#include "core/buf.h"
-#include "core/wal.h"
+#include "lib/base/buf.h"
+#include "lib/format/wal.h"
 
 /* Are written at once: SQLite's VFS takes no more than 128 KiB. */
 #define RUN_BYTES 65536

@@ -12,10 +12,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/clock.h"
-#include "core/error.h"
-#include "core/home_record.h"
-#include "core/this_process.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
+#include "lib/directory/home_record.h"
+#include "lib/base/this_process.h"
 #include "ext/lock_impl.h"
 
 #define NEXT_MS 25        /* for who is next; it may have been stopped */

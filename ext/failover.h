@@ -1,6 +1,6 @@
 /* A client that stands in for its node's daemon: while that is away, the process
  * that wants to write does what the daemon would do, for one transaction at a
- * time and with the daemon's own code (core/replica.h), and commits through the
+ * time and with the daemon's own code (lib/replica/replica.h), and commits through the
  * cluster's leader (ext/leader_link.h).
  *
  *   the daemon                          the client stands in
@@ -33,7 +33,7 @@
 
 #include <stdint.h>
 
-#include "core/wire.h"
+#include "lib/wire/wire.h"
 
 /* How long a guest waits for the fence and the WRITE lock before it checks for its daemon again. */
 #define FAILOVER_FILES_MS 50

@@ -7,8 +7,8 @@
 
 #include <sys/types.h>
 
-#include "core/entry.h"
-#include "core/replica.h"
+#include "lib/format/entry.h"
+#include "lib/replica/replica.h"
 #include "ext/leader_link.h"
 #include "ext/internal.h"
 

@@ -14,8 +14,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "core/wal.h"
+#include "lib/base/error.h"
+#include "lib/format/wal.h"
 #include "ext/checkpoint.h"
 #include "ext/failover_impl.h"
 #include "ext/lock_impl.h"

@@ -24,10 +24,10 @@
 #include <pthread.h>
 #include <unistd.h>
 
-/* The number of the replica's own fence: for this, core/replica.h has no function
+/* The number of the replica's own fence: for this, lib/replica/replica.h has no function
  * that leaves the rest of a replica alone. */
-#include "core/replica_impl.h"
-#include "core/this_process.h"
+#include "lib/replica/replica_impl.h"
+#include "lib/base/this_process.h"
 
 static void let_go_of_failover(struct failover *s)
 {

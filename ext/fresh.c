@@ -7,7 +7,7 @@
 
 #include <stdio.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "ext/vdbe.h"
 
 #define AGAIN_MS 5

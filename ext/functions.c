@@ -28,13 +28,13 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/commit_id.h"
-#include "core/db_place.h"
-#include "core/error.h"
-#include "core/home_record.h"
-#include "core/moment_ask.h"
-#include "core/sql_token.h"
-#include "core/wal.h"
+#include "lib/format/commit_id.h"
+#include "lib/directory/db_place.h"
+#include "lib/base/error.h"
+#include "lib/directory/home_record.h"
+#include "lib/wire/moment_ask.h"
+#include "lib/base/sql_token.h"
+#include "lib/format/wal.h"
 #include "ext/leader_link.h"
 #include "ext/lock_impl.h"
 

@@ -6,7 +6,7 @@
  * table of its own, with the routines that it uses and no others: what is not listed here
  * does not compile, and what is listed was checked when the extension was loaded.
  *
- * Included before everything else where core/ is compiled into flotilla.so: its calls then
+ * Included before everything else where lib/ is compiled into flotilla.so: its calls then
  * go to the host's SQLite, too. */
 #ifndef FLOTILLA_EXT_HOST_SQLITE_H
 #define FLOTILLA_EXT_HOST_SQLITE_H

@@ -10,7 +10,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "core/wal.h"
+#include "lib/format/wal.h"
 
 #define INFO_AT (2 * INDEX_HEADER)
 #define FRAMES_AT (INFO_AT + 40)

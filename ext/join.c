@@ -13,9 +13,9 @@
 
 #include <string.h>
 
-#include "core/db_place.h"
-#include "core/replica_xattr.h"
-#include "core/wal.h"
+#include "lib/directory/db_place.h"
+#include "lib/replica/replica_xattr.h"
+#include "lib/format/wal.h"
 
 /* Why this one cannot be taken over, or NULL. */
 static const char *obstacle(sqlite3 *db, const char *schema, sqlite3_file *f,

@@ -4,7 +4,7 @@
 #include <assert.h>
 #include <string.h>
 
-#include "core/wal.h"
+#include "lib/format/wal.h"
 #include "ext/lock_impl.h"
 
 /* The databases that a connection has written, newest first. */

@@ -14,10 +14,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/client.h"
-#include "core/error.h"
-#include "core/pages.h"
-#include "core/position.h"
+#include "lib/wire/client.h"
+#include "lib/base/error.h"
+#include "lib/wire/pages.h"
+#include "lib/base/position.h"
 
 #define SLICE_MS 100       /* how often interrupted() is asked */
 #define ANSWER_SLACK_MS 20 /* the leader's "not in time" is on its way */

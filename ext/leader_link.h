@@ -24,7 +24,7 @@
  * with the node that leads now. FLO_TIMEOUT: no answer in time; the link is
  * closed, too. Anything else is the leader's answer, and error[] says more.
  *
- * A directory with a key (core/nodefile.h) encrypts with it. A node that has no certificate yet
+ * A directory with a key (lib/directory/nodefile.h) encrypts with it. A node that has no certificate yet
  * is spoken to openly, unless the directory is "tls-only".
  *
  * After fork() the child must not speak on the parent's link: each use compares
@@ -43,10 +43,10 @@
 #include <netdb.h>
 #include <stdint.h>
 
-#include "core/commit_rules.h"
-#include "core/frames.h"
-#include "core/nodefile.h"
-#include "core/secure.h"
+#include "lib/replica/commit_rules.h"
+#include "lib/wire/frames.h"
+#include "lib/directory/nodefile.h"
+#include "lib/wire/secure.h"
 
 #define GUEST_CONNECT_MS 200 /* for a node to accept and greet */
 #define GUEST_GLANCE_MS 100  /* the same, while another answer is awaited */
@@ -115,7 +115,7 @@ struct link_resync_end
     uint32_t n_pages, page_size;
 };
 
-/* A committed record (core/entry.h), in order. What it returns other than
+/* A committed record (lib/format/entry.h), in order. What it returns other than
  * FLO_OK is what the call returns; it is not called again then. */
 typedef int link_entry_cb(void *arg, struct wire_blob record);
 
@@ -172,13 +172,13 @@ int leader_link_claim(struct leader_link *g, const char *db, uint64_t held, uint
                       int64_t again_until, int64_t deadline,
                       struct leader_grant *grant);
 
-/* Before leader_link_propose, if the record names a parcel (core/parcel.h): give that to the
+/* Before leader_link_propose, if the record names a parcel (lib/format/parcel.h): give that to the
  * leader. FLO_TOOBIG: it takes none; FLO_BUSY: interrupted. Anything else than FLO_OK: it has not
  * got it. */
 int leader_link_send_parcel(struct leader_link *g, const struct record *name, int fd,
                             int64_t deadline);
 
-/* Propose a transaction, or a batch: the records, as core/txn_builder.h makes them.
+/* Propose a transaction, or a batch: the records, as lib/format/txn_builder.h makes them.
  * FLO_OK with *txid: committed, and the grant has ended. FLO_UNKNOWN: the link
  * was lost, or no answer came, after it was sent. Anything else, FLO_LOST and
  * FLO_NOTLEADER among them: certainly not committed. After FLO_UNKNOWN ask

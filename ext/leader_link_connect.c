@@ -21,11 +21,11 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "core/address.h"
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/handshake.h"
-#include "core/home_record.h"
+#include "lib/wire/address.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/wire/handshake.h"
+#include "lib/directory/home_record.h"
 
 #define CONNECT_TRIPS 3 /* one round trip each for TCP, our handshake and the greeting */
 #define LOOKUP_TIMEOUT_MS 900 /* the resolver's second, less its rounding */

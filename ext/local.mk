@@ -2,7 +2,7 @@
 #
 # A program to automake, a shared object to the linker: nothing but this file
 # is wanted, so libtool is not. It links libc and LZ4; SQLite comes from the host
-# program, through the pointers that it hands to the entry point, also for core/.
+# program, through the pointers that it hands to the entry point, also for lib/.
 
 sqliteextdir = $(libdir)/sqlite3
 sqliteext_PROGRAMS = ext/flotilla.so
@@ -31,7 +31,7 @@ extension_sources = \
     ext/vfs.c \
     ext/vtab.c \
     ext/walfile.c
-# packaging/npm/install.js compiles core/ and ext/ in the same way. package.json leaves out some files of core/ that
+# packaging/npm/install.js compiles lib/ and ext/ in the same way. package.json leaves out some files of lib/ that
 # only the programs use.
 ext_flotilla_so_SOURCES = $(extension_sources) \
     $(core_sources)

@@ -14,7 +14,7 @@
 
 #include <assert.h>
 
-#include "core/sql_token.h"
+#include "lib/base/sql_token.h"
 #include "ext/vdbe.h"
 #include "ext/wait_limit.h"
 

@@ -19,7 +19,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define RETRY_WITHIN_MS (BUSY_SLEEP_MS + 50)
 #define HOLDER_MS 100 /* for the daemon to name it */

@@ -1,13 +1,13 @@
-/* Has this connection the replica's own files open? See core/replica_own.c.
+/* Has this connection the replica's own files open? See lib/replica/replica_own.c.
  *
  * Somebody may put another file in the database's place, and the daemon then puts the replica back.
  * A connection that has opened the other file, but read nothing yet, waits for that and changes
  * over. Any other connection gets SQLITE_CANTOPEN. */
 #include "ext/lock_impl.h"
 
-#include "core/db_place.h"
-#include "core/error.h"
-#include "core/wal.h"
+#include "lib/directory/db_place.h"
+#include "lib/base/error.h"
+#include "lib/format/wal.h"
 
 static bool has_moved(struct replicated *r)
 {

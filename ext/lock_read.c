@@ -15,7 +15,7 @@
  * an ATTACH. SQLite checks the schema in every statement's own snapshot, and before it says "no such table".
  *
  * REPLACED FILES. When a replica is made anew while connections have it open, they
- * keep the old files (core/replica_make.c), in which nothing ever happens again. They
+ * keep the old files (lib/replica/replica_make.c), in which nothing ever happens again. They
  * are told to open the database again: a confirmed read and a write always, another
  * read within FILES_EVERY_MS, because a stat() for each would be felt.
  *
@@ -29,10 +29,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "core/home_record.h"
-#include "core/sql_token.h"
-#include "core/wal.h"
+#include "lib/base/error.h"
+#include "lib/directory/home_record.h"
+#include "lib/base/sql_token.h"
+#include "lib/format/wal.h"
 #include "ext/vdbe.h"
 
 #define READ_TIMEOUT_MS 5000  /* for READ when the busy timeout is 0 */

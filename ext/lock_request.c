@@ -8,7 +8,7 @@
 
 #include <stdio.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define RETRY_FIRST_MS 10
 #define FREE_MS 1250 /* to be given a lock that is free; a busy one is told soon */

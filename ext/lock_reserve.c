@@ -1,7 +1,7 @@
 /* The write lock for a transaction that reads first: flotilla_reserve = auto.
  *
  * If others write between a transaction's first read and its first write, SQLite refuses that write. So where
- * the forecast says that it will write (core/forecast.h), it *guesses*: it queues for the lock before it reads.
+ * the forecast says that it will write (lib/replica/forecast.h), it *guesses*: it queues for the lock before it reads.
  *
  *     BEGIN; SELECT …   LOCK, GRANT, RELEASE (linger)   reads what is newest
  *     UPDATE …          LOCK, GRANT                     at once: nobody wrote meanwhile
@@ -16,9 +16,9 @@
 
 #include <string.h>
 
-#include "core/error.h"
-#include "core/forecast.h"
-#include "core/this_process.h"
+#include "lib/base/error.h"
+#include "lib/replica/forecast.h"
+#include "lib/base/this_process.h"
 
 #define LINGER_LEAST_MS 100
 #define PATIENCE_MS 500   /* unless the kind always writes */

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/home_record.h"
+#include "lib/directory/home_record.h"
 #include "ext/wait_limit.h"
 
 /* ---- Options ------------------------------------------------------------------------ */

@@ -7,9 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/replica.h"
-#include "core/wal_chain.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
+#include "lib/format/wal_chain.h"
 
 #define LOOKS_MAX 100 /* at a header that is just being written */
 #define BURST_FRAMES 16 /* so few were written just before the commit, and have not been on the disk */

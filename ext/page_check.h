@@ -5,7 +5,7 @@
  * or newer than that hash, and are compared with
  *
  *   the checksum of the page's last frame in the snapshot   if it has one, even a checkpointed one
- *   the page's base (core/posfile.h)                        if it has only later frames
+ *   the page's base (lib/format/posfile.h)                        if it has only later frames
  *
  * A page that differs is corrupt only if the position file is provably about these files. So nothing is
  * corrupt from a reboot, or another program's write, until the daemon has hashed the files again.
@@ -17,8 +17,8 @@
 
 #include <stdint.h>
 
-#include "core/buf.h"
-#include "core/posfile.h"
+#include "lib/base/buf.h"
+#include "lib/format/posfile.h"
 
 #define PAGE_CHECK_RECENT 256
 

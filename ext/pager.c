@@ -19,7 +19,7 @@
 #include <stddef.h>
 #include <string.h>
 
-#include "core/replica.h"
+#include "lib/replica/replica.h"
 
 #define NO_FILE "/dev/null"
 #define PAGER_BYTES_MAX 2048

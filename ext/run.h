@@ -6,7 +6,7 @@
  *   - no commit ends as "unknown". It is held until its outcome is known. If that cannot be told
  *     any more, the program is killed, which SQLite's users know as a crash during COMMIT
  *   - if the variable names a file, that is a struct run_permit, and nothing is committed after
- *     its time. Its lease is part of each commit id, so that the leader checks that too (core/program.h)
+ *     its time. Its lease is part of each commit id, so that the leader checks that too (lib/format/program.h)
  *
  * A program with a SQLite of its own has a supervisor, which opens a connection for it and calls
  * struct run_methods where that SQLite locks and writes. The program's SQLite publishes the
@@ -20,8 +20,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/clock.h"
-#include "core/program.h"
+#include "lib/base/clock.h"
+#include "lib/format/program.h"
 
 #define RUN_VARIABLE "FLOTILLA_RUN"
 

@@ -5,8 +5,8 @@
 #include <assert.h>
 #include <unistd.h>
 
-#include "core/buf.h"
-#include "core/error.h"
+#include "lib/base/buf.h"
+#include "lib/base/error.h"
 
 #define PAGE_SIZE_LIKELY 4096 /* SQLite's default; the program's own shows only at COMMIT */
 #define COPY_BYTES 65536

@@ -6,9 +6,9 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "core/permit.h"
-#include "core/this_process.h"
+#include "lib/base/error.h"
+#include "lib/format/permit.h"
+#include "lib/base/this_process.h"
 
 static struct run_permit none_given;
 static struct run_permit *permit; /* NULL: none is needed */

@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "core/db_place.h"
-#include "core/plain_text.h"
+#include "lib/directory/db_place.h"
+#include "lib/base/plain_text.h"
 
 static int (*unix_open)(sqlite3_vfs *, const char *, sqlite3_file *, int, int *);
 

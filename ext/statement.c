@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include "core/sql_token.h"
+#include "lib/base/sql_token.h"
 
 struct listing
 {

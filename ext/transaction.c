@@ -3,7 +3,7 @@
 
 #include <assert.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define TO(state) (1u << TXN_##state)
 

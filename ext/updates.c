@@ -8,7 +8,7 @@
 
 #include <pthread.h>
 
-#include "core/sql_token.h"
+#include "lib/base/sql_token.h"
 
 #define REGISTERS_MAX 256
 

@@ -10,7 +10,7 @@
  * opened it, with its methods, and costs nothing.
  *
  * Two more names are registered: "flotilla", the same as the default, for
- * "file:...?vfs=flotilla"; and REPLICA_VFS, the default as it was, by which core/ opens
+ * "file:...?vfs=flotilla"; and REPLICA_VFS, the default as it was, by which lib/ opens
  * replicas for a stand-in. */
 #include "ext/internal.h"
 
@@ -19,10 +19,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/moment.h"
-#include "core/replica_xattr.h"
-#include "core/db_place.h"
-#include "core/replica.h"
+#include "lib/base/moment.h"
+#include "lib/replica/replica_xattr.h"
+#include "lib/directory/db_place.h"
+#include "lib/replica/replica.h"
 
 static sqlite3_vfs *real; /* the default; written once, under registry_enter() */
 static sqlite3_vfs plain; /* it, as it was */

@@ -15,7 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "ext/wait_limit.h"
 
 #define TABLE_CLIENT 0 /* not asked of the daemon */

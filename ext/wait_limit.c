@@ -4,8 +4,8 @@
 #include <stdatomic.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "core/this_process.h"
+#include "lib/base/error.h"
+#include "lib/base/this_process.h"
 #include "ext/internal.h"
 
 static atomic_uint size = BUFFER_SIZE;

@@ -3,7 +3,7 @@
 #include <stdatomic.h>
 
 #include "cli/cli.h"
-#include "core/posfile.h"
+#include "lib/format/posfile.h"
 
 #define REMEMBERED 251
 #define NEXT_TIME " cannot be replicated, and will fail with \"database is locked\": "

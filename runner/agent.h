@@ -22,8 +22,8 @@
 
 #include <sys/stat.h>
 
-#include "core/client.h"
-#include "core/perms.h"
+#include "lib/wire/client.h"
+#include "lib/base/perms.h"
 #include "runner/file_op.h"
 
 #define AGENT_LOCK_MS 5000     /* the wait for another writer; a drop waits as long */
@@ -40,7 +40,7 @@ int agent_refuse(int error, const char *path, const char *why);
 /* Before a change: does the caller still wait, and may it write (ext/run.h)? */
 int agent_check_caller(void);
 
-/* The number of the caller's lease (core/program.h) for that node's directory, or 0. */
+/* The number of the caller's lease (lib/format/program.h) for that node's directory, or 0. */
 uint32_t agent_lease(const char *dir);
 
 /* ---- One file, and its node (agent_node.c) ---- */

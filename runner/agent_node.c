@@ -9,12 +9,12 @@
 
 #include "cli/cli.h"
 #include "cli/files.h"
-#include "core/db_place.h"
-#include "core/error.h"
-#include "core/moment_ask.h"
-#include "core/newfile.h"
-#include "core/posfile.h"
-#include "core/replica_xattr.h"
+#include "lib/directory/db_place.h"
+#include "lib/base/error.h"
+#include "lib/wire/moment_ask.h"
+#include "lib/directory/newfile.h"
+#include "lib/format/posfile.h"
+#include "lib/replica/replica_xattr.h"
 #include "runner/agent.h"
 
 #define PATIENCE_MS 30000 /* outlasts an election, and a drain with a restart */

@@ -17,8 +17,8 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
-#include "core/newfile.h"
-#include "core/process_state.h"
+#include "lib/directory/newfile.h"
+#include "lib/base/process_state.h"
 
 #define SET_FLAGS SECCOMP_IOW(4, __u64) /* Linux 6.6: */
 #define SYNC_WAKE_UP 1                  /* caller and supervisor stay on one processor */

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "cli/cli.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define BARRIER_MS 500
 #define STEP_MS 100

@@ -3,7 +3,7 @@
 #ifndef FLOTILLA_RUNNER_CATCH_UP_H
 #define FLOTILLA_RUNNER_CATCH_UP_H
 
-#include "core/client.h"
+#include "lib/wire/client.h"
 
 /* Zeroed at first, except for skips_broken. */
 struct catch_up

@@ -10,7 +10,7 @@
 #include "cli/import.h"
 #include "cli/own_node.h"
 #include "cli/process.h"
-#include "core/sibling.h"
+#include "lib/base/sibling.h"
 #include "ext/run.h"
 #include "runner/run.h"
 

@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
-#include "core/process_state.h"
+#include "lib/base/process_state.h"
 
 #define STEPS_MAX 1024
 

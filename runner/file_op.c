@@ -12,9 +12,9 @@
 #include <unistd.h>
 #include <xxhash.h>
 
-#include "core/db_name.h"
-#include "core/db_place.h"
-#include "core/plain_text.h"
+#include "lib/base/db_name.h"
+#include "lib/directory/db_place.h"
+#include "lib/base/plain_text.h"
 #include "ext/run.h"
 
 #define VANISHED_MAX (1u << 19) /* side files: those of 100,000 databases in one folder */

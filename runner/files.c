@@ -17,8 +17,8 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "core/buf.h"
-#include "core/wal.h"
+#include "lib/base/buf.h"
+#include "lib/format/wal.h"
 #include "runner/advice.h"
 #include "runner/handlers.h"
 #include "runner/origin.h"

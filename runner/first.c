@@ -23,7 +23,7 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
-#include "core/buf.h"
+#include "lib/base/buf.h"
 #include "runner/advice.h"
 #include "runner/session.h"
 

@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
-#include "core/process_state.h"
+#include "lib/base/process_state.h"
 #include "runner/session.h"
 
 #define AGAIN_MS 100 /* a program can install a handler at any time */

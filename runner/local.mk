@@ -29,6 +29,6 @@ runner_flotilla_run_so_LDADD = runner/libpreload.a
 
 # What it does not export.
 noinst_LIBRARIES += runner/libpreload.a
-runner_libpreload_a_SOURCES = $(file_op_sources) core/db_name.c core/db_place.c core/plain_text.c \
-    core/clock.c core/fileio.c core/posfile.c core/wal.c core/dirfile.c core/read_page.c core/this_process.c
+runner_libpreload_a_SOURCES = $(file_op_sources) lib/base/db_name.c lib/directory/db_place.c lib/base/plain_text.c \
+    lib/base/clock.c lib/base/fileio.c lib/format/posfile.c lib/format/wal.c lib/base/dirfile.c lib/directory/read_page.c lib/base/this_process.c
 runner_libpreload_a_CFLAGS = $(WARN_CFLAGS) $(XXHASH_CFLAGS) -fPIC -ffunction-sections -Wp,-U_FORTIFY_SOURCE

@@ -5,8 +5,8 @@
 #include <pthread.h>
 
 #include "cli/cli.h"
-#include "core/clock.h"
-#include "core/plain_text.h"
+#include "lib/base/clock.h"
+#include "lib/base/plain_text.h"
 #include "runner/written.h"
 
 #define PAUSE_MS 1000

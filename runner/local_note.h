@@ -1,4 +1,4 @@
-/* Names on stderr, once each, the local files (core/local_files.h) that the program has written
+/* Names on stderr, once each, the local files (lib/directory/local_files.h) that the program has written
  * (written.h). A thread of the supervisor looks for them; the daemon takes no part. It also warns
  * if a program with a lease has all its databases outside the node's directory. */
 #ifndef FLOTILLA_RUNNER_LOCAL_NOTE_H

@@ -17,9 +17,9 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
-#include "core/db_name.h"
-#include "core/db_place.h"
-#include "core/posfile.h"
+#include "lib/base/db_name.h"
+#include "lib/directory/db_place.h"
+#include "lib/format/posfile.h"
 #include "runner/advice.h"
 #include "runner/origin.h"
 #include "runner/session.h"

@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
-#include "core/db_place.h"
+#include "lib/directory/db_place.h"
 #include "runner/advice.h"
 
 #define BUCKETS 256

@@ -9,8 +9,8 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
-#include "core/db_name.h"
-#include "core/db_place.h"
+#include "lib/base/db_name.h"
+#include "lib/directory/db_place.h"
 #include "runner/file_op.h"
 #include "runner/session.h"
 #include "runner/tether.h"

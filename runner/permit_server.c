@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
-#include "core/permit.h"
+#include "lib/format/permit.h"
 #include "runner/descendants.h"
 
 #define AGAIN_MS 50

@@ -1,4 +1,4 @@
-/* A thread of the supervisor that gives the permit to processes that have dropped root (core/permit.h). */
+/* A thread of the supervisor that gives the permit to processes that have dropped root (lib/format/permit.h). */
 #ifndef FLOTILLA_RUNNER_PERMIT_SERVER_H
 #define FLOTILLA_RUNNER_PERMIT_SERVER_H
 

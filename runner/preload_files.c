@@ -15,7 +15,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/db_name.h"
+#include "lib/base/db_name.h"
 #include "runner/file_op.h"
 #include "runner/preload.h"
 #include "runner/run.h"

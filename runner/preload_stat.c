@@ -17,9 +17,9 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "core/db_place.h"
-#include "core/posfile.h"
-#include "core/wal.h"
+#include "lib/directory/db_place.h"
+#include "lib/format/posfile.h"
+#include "lib/format/wal.h"
 #include "runner/file_op.h"
 #include "runner/preload.h"
 

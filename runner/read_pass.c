@@ -5,10 +5,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/clock.h"
-#include "core/db_name.h"
-#include "core/db_place.h"
-#include "core/read_page.h"
+#include "lib/base/clock.h"
+#include "lib/base/db_name.h"
+#include "lib/directory/db_place.h"
+#include "lib/directory/read_page.h"
 #include "runner/call.h"
 
 #define PASSES 4093

@@ -6,8 +6,8 @@
 #include <sys/random.h>
 
 #include "cli/cli.h"
-#include "core/error.h"
-#include "core/home_record.h"
+#include "lib/base/error.h"
+#include "lib/directory/home_record.h"
 #include "ext/run.h"
 #include "lib/trust/guest_keys.h"
 

@@ -1,10 +1,10 @@
-/* A runner's reports to the leader (core/program.h). They go through its node's daemon. While that gives
+/* A runner's reports to the leader (lib/format/program.h). They go through its node's daemon. While that gives
  * no answer, the holder of a singleton reports as a guest, as its program writes. */
 #ifndef FLOTILLA_RUNNER_REPORTER_H
 #define FLOTILLA_RUNNER_REPORTER_H
 
-#include "core/client.h"
-#include "core/program.h"
+#include "lib/wire/client.h"
+#include "lib/format/program.h"
 #include "ext/leader_link.h"
 #include "runner/run.h"
 

@@ -34,7 +34,7 @@ struct run
     const char *command;  /* the path of `flotilla`, to start agents */
     bool by_seccomp;      /* is that way open? The other one is set in the environment */
     bool shows, is_quiet; /* the way of each process; about what might go wrong later */
-    const char *name;     /* of its lease (core/program.h). NULL: it has none, nor the next two */
+    const char *name;     /* of its lease (lib/format/program.h). NULL: it has none, nor the next two */
     const char *node_dir;
     unsigned grace_ms;
     struct run_check check;

@@ -10,11 +10,11 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
-#include "core/db_name.h"
-#include "core/db_place.h"
-#include "core/error.h"
-#include "core/process_state.h"
-#include "core/read_page.h"
+#include "lib/base/db_name.h"
+#include "lib/directory/db_place.h"
+#include "lib/base/error.h"
+#include "lib/base/process_state.h"
+#include "lib/directory/read_page.h"
 #include "runner/advice.h"
 #include "runner/read_pass.h"
 #include "runner/tether.h"

@@ -1,4 +1,4 @@
-/* --singleton and --where-leads: the program runs while this runner has its lease (core/program.h).
+/* --singleton and --where-leads: the program runs while this runner has its lease (lib/format/program.h).
  *
  *     STANDS_BY --> STARTS --> RUNS --> STOPS --+--> LEAVES      the program or this process is done
  *         ^            ^                        |
@@ -15,7 +15,7 @@
 #include <sys/wait.h>
 
 #include "cli/cli.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "runner/catch_up.h"
 #include "runner/checker.h"
 #include "runner/descendants.h"

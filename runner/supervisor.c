@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "cli/process.h"
-#include "core/sigbus.h"
+#include "lib/base/sigbus.h"
 #include "runner/advice.h"
 #include "runner/descendants.h"
 #include "runner/handlers.h"

@@ -10,7 +10,7 @@
 #include <unistd.h>
 #include <xxhash.h>
 
-#include "core/db_place.h"
+#include "lib/directory/db_place.h"
 
 #define SET_VARIABLE "FLOTILLA_RUN_WRITTEN"
 #define SET_SEALS (F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL)

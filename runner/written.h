@@ -7,8 +7,8 @@
 #ifndef FLOTILLA_RUNNER_WRITTEN_H
 #define FLOTILLA_RUNNER_WRITTEN_H
 
-#include "core/db_name.h"
-#include "core/local_files.h"
+#include "lib/base/db_name.h"
+#include "lib/directory/local_files.h"
 #include "runner/file_op.h"
 
 #define WRITTEN_NODES_MAX 9

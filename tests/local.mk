@@ -93,5 +93,5 @@ tidy/%.c:
 lint-musl:
 	$(CC) -fsyntax-only -Werror=implicit-function-declaration \
 	    -isystem "/usr/include/$$(uname -m)-linux-musl" -include bits/alltypes.h \
-	    $(DEFS) -I. $(ext_flotilla_so_CPPFLAGS) $(srcdir)/core/*.c $(srcdir)/ext/*.c
+	    $(DEFS) -I. $(ext_flotilla_so_CPPFLAGS) $(addprefix $(srcdir)/,$(filter %.c,$(ext_flotilla_so_SOURCES)))
 .PHONY: lint-musl

@@ -16,7 +16,7 @@
 #include <inttypes.h>
 #include <limits.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "attack/history/check.h"
 
 static const char *const functions[] = {"open", "transfer", "read", NULL};

@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/mem.h"
+#include "lib/base/error.h"
+#include "lib/base/mem.h"
 
 const struct checker checkers[] = {
     {"replay", "sql", check_replay},

@@ -12,16 +12,16 @@
  * state; it costs memory for the database, so the size is bounded: a larger one
  * is undecided.
  *
- * Positions: "txid:checksum" of each node (core/position.h); equal positions
+ * Positions: "txid:checksum" of each node (lib/base/position.h); equal positions
  * stand for equal bytes. */
 #include <inttypes.h>
 #include <sqlite3.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "attack/history/check.h"
-#include "core/mem.h"
+#include "lib/base/mem.h"
 #include "lib/dialect/dialect.h"
 #include "lib/dialect/library.h"
 

@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/mem.h"
+#include "lib/base/mem.h"
 
 #define NONE UINT32_MAX
 

@@ -8,8 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/mem.h"
+#include "lib/base/error.h"
+#include "lib/base/mem.h"
 
 #define DESCRIBE_MAX 400 /* bytes of an operation's own fields */
 

@@ -52,8 +52,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/mem.h"
-#include "core/error.h"
+#include "lib/base/mem.h"
+#include "lib/base/error.h"
 
 #define MOPS_MAX 1000u
 

@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "core/mem.h"
+#include "lib/base/mem.h"
 
 #define SEARCH_MAX 50000000u /* edges looked at for short cycles */
 #define STARTS_MAX 400u      /* vertices of a component tried as a start */

@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "core/mem.h"
+#include "lib/base/mem.h"
 
 /* The transaction that made version i of a key, or NONE. */
 static uint32_t writer_of(const struct la *a, const struct key *k, uint32_t i)

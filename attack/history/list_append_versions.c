@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "core/mem.h"
+#include "lib/base/mem.h"
 
 static int64_t element(const struct list_read *r, size_t i)
 {

@@ -35,9 +35,9 @@
 
 #include <xxhash.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "attack/history/check.h"
-#include "core/mem.h"
+#include "lib/base/mem.h"
 
 #define STEPS_MAX 20000000u        /* per key */
 #define CACHE_MAX (256u << 20)     /* bytes of configurations, per key */

@@ -49,9 +49,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "attack/history/check.h"
-#include "core/mem.h"
+#include "lib/base/mem.h"
 
 #define RUNS_MAX 5000000u
 #define PROGRESS_STEPS 1000000

@@ -20,9 +20,9 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "attack/history/check.h"
-#include "core/mem.h"
+#include "lib/base/mem.h"
 
 static const char *const functions[] = {"add", "read", NULL};
 enum { ADD, READ };

@@ -8,8 +8,8 @@
 #include "cli/databases.h"
 #include "cli/local_socket.h"
 #include "cli/login.h"
-#include "core/buf.h"
-#include "core/error.h"
+#include "lib/base/buf.h"
+#include "lib/base/error.h"
 
 #define SILENCE_MS 25000 /* two heartbeats are missing */
 #define AGAIN_MS 250

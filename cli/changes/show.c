@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "cli/sql/sql.h"
-#include "core/moment.h"
-#include "core/plain_text.h"
+#include "lib/base/moment.h"
+#include "lib/base/plain_text.h"
 
 #define VALUE_CHARS 200
 

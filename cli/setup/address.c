@@ -12,7 +12,7 @@
 #include "cli/layout.h"
 #include "cli/route.h"
 #include "cli/setup/setup.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define HOST_BYTES (ADDRESS_MAX + 1)
 #define PORTS_TRIED 20

@@ -4,7 +4,7 @@
 
 #include "cli/setup/setup.h"
 #include "cli/start.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/trust/bundle.h"
 #include "lib/trust/issue.h"
 

@@ -13,7 +13,7 @@
 #include "cli/revoke.h"
 #include "cli/setup/setup.h"
 #include "cli/trusted.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/trust/pem.h"
 
 #define DAY_S 86400

@@ -14,7 +14,7 @@
 #include "cli/leader.h"
 #include "cli/setup/setup.h"
 #include "cli/warnings.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/trust/issue.h"
 
 #define TIMEOUT_S 3600

@@ -14,11 +14,11 @@
 #include "cli/process.h"
 #include "cli/setup/setup.h"
 #include "cli/trusted.h"
-#include "core/db_name.h"
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/home_record.h"
-#include "core/setting_lines.h"
+#include "lib/base/db_name.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/directory/home_record.h"
+#include "lib/format/setting_lines.h"
 #include "lib/trust/bundle.h"
 
 #define DIR_BYTES_MAX 500 /* the daemon's limit is a little higher */

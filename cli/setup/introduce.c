@@ -12,7 +12,7 @@
 #include "cli/files.h"
 #include "cli/login.h"
 #include "cli/setup/setup.h"
-#include "core/textfile.h"
+#include "lib/base/textfile.h"
 
 #define ELECTION_MS 10000
 #define RETRY_MS 100

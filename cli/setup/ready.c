@@ -5,7 +5,7 @@
 #include "cli/own_node.h"
 #include "cli/process.h"
 #include "cli/setup/setup.h"
-#include "core/home_record.h"
+#include "lib/directory/home_record.h"
 
 #define SETTLE_MS 3000 /* for the node to meet the other members */
 #define QUIET_MS 2000  /* shorter waits are not worth a line */

@@ -14,7 +14,7 @@
 #include "cli/setup/setup.h"
 #include "cli/setup/unit.h" /* made from doc/flotillad.service, see cli/local.mk */
 #include "cli/trusted.h"
-#include "core/dirfile.h"
+#include "lib/base/dirfile.h"
 
 #define USER "flotilla"
 #define UNIT "flotillad.service"

@@ -12,8 +12,8 @@
 #include "cli/own_node.h"
 #include "cli/setup/setup.h"
 #include "cli/trusted.h"
-#include "core/textfile.h"
-#include "core/units.h"
+#include "lib/base/textfile.h"
+#include "lib/base/units.h"
 
 #define BEGIN "# Written by 'flotilla init' or 'flotilla join'. 'flotilla member list' shows today's members.\n"
 #define END "# Your own settings go below this line; flotillad(8) lists them.\n"

@@ -19,8 +19,8 @@
 
 #include "cli/cli.h"
 #include "cli/fetch.h"
-#include "core/address.h"
-#include "core/nodefile.h"
+#include "lib/wire/address.h"
+#include "lib/directory/nodefile.h"
 #include "lib/trust/invitation.h"
 #include "lib/trust/signature.h"
 
@@ -66,7 +66,7 @@ struct setup
     struct identity_file identity; /* all zeros: the daemon has not started here yet */
     char *authority;               /* NULL: not known yet */
 
-    char *cluster_settings;        /* for a joining node's first start: core/setting_lines.h; or NULL */
+    char *cluster_settings;        /* for a joining node's first start: lib/format/setting_lines.h; or NULL */
     char *settings_file;
     struct node_settings stored, settings; /* as in the file, and as they should be */
     char *other_settings;                  /* the rest of the file */

@@ -13,7 +13,7 @@
 #include "cli/databases.h"
 #include "cli/login.h"
 #include "cli/sql/sql.h"
-#include "core/wire.h"
+#include "lib/wire/wire.h"
 
 #define TIMEOUT_DEFAULT_S 30
 

@@ -13,8 +13,8 @@
 
 #include "cli/files.h"
 #include "cli/sql/sql.h"
-#include "core/error.h"
-#include "core/fileio.h"
+#include "lib/base/error.h"
+#include "lib/base/fileio.h"
 
 #define LINE_BYTES_MAX (64u << 10) /* longer entries are not saved */
 

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "cli/sql/sql.h"
-#include "core/wire.h"
+#include "lib/wire/wire.h"
 
 static struct sql *session;
 static bool continues;

@@ -8,7 +8,7 @@
 
 #include <stddef.h>
 
-#include "core/sql_token.h"
+#include "lib/base/sql_token.h"
 
 /* All zero before a statement. */
 struct sql_scan

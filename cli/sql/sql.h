@@ -19,9 +19,9 @@
 
 #include "cli/sql/split.h"
 #include "cli/targets.h"
-#include "core/buf.h"
-#include "core/json_text.h"
-#include "core/moment.h"
+#include "lib/base/buf.h"
+#include "lib/base/json_text.h"
+#include "lib/base/moment.h"
 
 #define SQL_TEXT_MAX (96u << 20) /* of a statement; a node takes no more */
 #define SQL_TIMEOUT_MAX_S 3600

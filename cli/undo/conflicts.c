@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "cli/undo/undo.h"
-#include "core/plain_text.h"
+#include "lib/base/plain_text.h"
 
 #define ROUNDS_MAX 64 /* each one takes as long as a whole undo */
 

@@ -7,7 +7,7 @@
 
 #include "cli/import.h"
 #include "cli/undo/undo.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 
 /* With the write lock, the newest transaction is exactly what this connection sees. */
 static void read_to_newest(struct undo *u)

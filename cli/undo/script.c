@@ -8,7 +8,7 @@
 
 #include "cli/sql/sql.h"
 #include "cli/undo/undo.h"
-#include "core/plain_text.h"
+#include "lib/base/plain_text.h"
 
 /* The conflicts, with '?' for the control characters of C0 and C1, which the shell would print as they are. */
 #define REASONS_VIEW                                                                                         \

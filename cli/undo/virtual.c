@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "cli/undo/undo.h"
-#include "core/sql_token.h"
+#include "lib/base/sql_token.h"
 
 #define VIRTUAL_TABLES "SELECT name, sql FROM undo_schema WHERE is_virtual = 1"
 

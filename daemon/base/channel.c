@@ -12,8 +12,8 @@
 #include <string.h>
 #include <sys/ioctl.h>
 
-#include "core/error.h"
-#include "core/frames.h"
+#include "lib/base/error.h"
+#include "lib/wire/frames.h"
 
 #define READ_BYTES (64u << 10)
 #define SEALED_MAX (256u << 20) /* of one write; its user has a limit of its own */

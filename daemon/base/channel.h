@@ -12,7 +12,7 @@
 #include <sys/types.h>
 #include <uv.h>
 
-#include "core/buf.h"
+#include "lib/base/buf.h"
 
 struct seal
 {

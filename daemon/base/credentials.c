@@ -14,9 +14,9 @@
 
 #include <sodium.h>
 
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/nodefile.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/directory/nodefile.h"
 #include "daemon/base/group_token.h"
 #include "daemon/base/log.h"
 #include "lib/trust/guest_keys.h"

@@ -7,10 +7,10 @@
 #include <unistd.h>
 #include <xxhash.h>
 
-#include "core/buf.h"
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/fileio.h"
+#include "lib/base/buf.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/base/fileio.h"
 #include "daemon/base/log.h"
 #include "daemon/base/shortage.h"
 #include "daemon/status/sickness.h"

@@ -11,7 +11,7 @@
 #ifndef FLOTILLA_DISK_PROBE_H
 #define FLOTILLA_DISK_PROBE_H
 
-#include "core/position.h"
+#include "lib/base/position.h"
 #include "daemon/base/node.h"
 
 struct disk_probe

@@ -9,7 +9,7 @@
 
 #include <stdint.h>
 
-#include "core/db_name.h"
+#include "lib/base/db_name.h"
 
 #define EVENTS_PER_TOPIC 16
 #define EVENTS_REPEAT_MS 60000

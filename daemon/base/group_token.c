@@ -5,9 +5,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/nodefile.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/directory/nodefile.h"
 #include "lib/trust/token.h"
 
 void group_token_update(const char *dir, const struct bundle *b)

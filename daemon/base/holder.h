@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-#include "core/wire.h"
+#include "lib/wire/wire.h"
 
 #define HOLDER_NAME_BYTES 33
 #define HOLDER_LONG_MS 1000

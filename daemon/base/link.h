@@ -9,7 +9,7 @@
 #include <stdint.h>
 #include <uv.h>
 
-#include "core/wire.h"
+#include "lib/wire/wire.h"
 #include "daemon/base/channel.h"
 
 struct pending_write;

@@ -3,7 +3,7 @@
  * A line is built in a buffer on the stack and leaves in one write(2), so that
  * lines of several threads and processes never mix, and nothing is buffered
  * when the process dies. Values are the caller's business (log_quote), but what a
- * terminal would obey is printed as a space (core/plain_text.h), and so no value
+ * terminal would obey is printed as a space (lib/base/plain_text.h), and so no value
  * splits a line.
  *
  * Limits: a line is at most 1 KiB; a longer one is cut and ends in "...". What
@@ -23,8 +23,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "core/clock.h"
-#include "core/plain_text.h"
+#include "lib/base/clock.h"
+#include "lib/base/plain_text.h"
 #include "daemon/base/log_file.h"
 
 #define LINE_MAX_BYTES 1024

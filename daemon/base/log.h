@@ -8,7 +8,7 @@
 #ifndef FLOTILLA_LOG_H
 #define FLOTILLA_LOG_H
 
-#include "core/db_name.h"
+#include "lib/base/db_name.h"
 
 enum log_level { LOG_ERROR, LOG_WARN, LOG_INFO, LOG_DEBUG };
 

@@ -7,7 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/clock.h"
+#include "lib/base/clock.h"
 
 #define WAIT_MS 200 /* less than node_look_for_stall takes for a stall */
 

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "core/sibling.h"
+#include "lib/base/sibling.h"
 
 const char *manual_page(const char *page)
 {

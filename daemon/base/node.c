@@ -1,7 +1,7 @@
 /* See node.h. */
 #include "daemon/base/node.h"
 
-#include "core/clock.h"
+#include "lib/base/clock.h"
 
 void node_changed(struct node *n)
 {

@@ -34,9 +34,9 @@
 #include <time.h>
 #include <uv.h>
 
-#include "core/clock.h"
-#include "core/entry.h"
-#include "core/wire.h"
+#include "lib/base/clock.h"
+#include "lib/format/entry.h"
+#include "lib/wire/wire.h"
 #include "daemon/base/contention.h"
 #include "daemon/base/events.h"
 #include "daemon/base/samples.h"

@@ -9,7 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/dirfile.h"
+#include "lib/base/dirfile.h"
 #include "daemon/base/log.h"
 
 static uid_t followed; /* the owner whose uid is used for files; 0: none */

@@ -8,8 +8,8 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "core/db_name.h"
-#include "core/parcel.h"
+#include "lib/base/db_name.h"
+#include "lib/format/parcel.h"
 #include "daemon/base/log.h"
 
 #define OPEN_BITS (S_IRWXG | S_IRWXO)

@@ -7,8 +7,8 @@
 #include <string.h>
 #include <time.h>
 
-#include "core/dirfile.h"
-#include "core/error.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "lib/trust/issue.h"
 #include "lib/trust/renew.h"

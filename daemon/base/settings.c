@@ -22,9 +22,9 @@
 
 #include "lib/archive/age_keys.h"
 #include "lib/archive/url.h"
-#include "core/error.h"
-#include "core/nodefile.h"
-#include "core/wire.h"
+#include "lib/base/error.h"
+#include "lib/directory/nodefile.h"
+#include "lib/wire/wire.h"
 #include "version.h"
 
 #define GO_ON SETTINGS_GO_ON

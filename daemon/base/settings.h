@@ -10,12 +10,12 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "core/address.h"
-#include "core/nodefile.h"
-#include "core/read_page.h"
-#include "core/reserve_mode.h"
-#include "core/setting_lines.h"
-#include "core/units.h"
+#include "lib/wire/address.h"
+#include "lib/directory/nodefile.h"
+#include "lib/directory/read_page.h"
+#include "lib/directory/reserve_mode.h"
+#include "lib/format/setting_lines.h"
+#include "lib/base/units.h"
 #include "daemon/base/log.h"
 
 

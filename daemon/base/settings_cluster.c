@@ -4,9 +4,9 @@
 #include <string.h>
 
 #include "lib/archive/age_keys.h"
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/plain_text.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/base/plain_text.h"
 #include "daemon/base/settings_impl.h"
 
 /* The default takes the place of an invalid value. */

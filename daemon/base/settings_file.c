@@ -5,7 +5,7 @@
  *   max_transaction = "64M";     # or 67108864
  *   @include "/etc/flotilla/limits.conf"
  *
- * The text is gone through first (core/setting_file.h). Includes are found there, too: each is read as a file
+ * The text is gone through first (lib/base/setting_file.h). Includes are found there, too: each is read as a file
  * of its own, so that it may be saved in any encoding. */
 #include "daemon/base/settings_impl.h"
 
@@ -15,8 +15,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/setting_file.h"
-#include "core/textfile.h"
+#include "lib/base/setting_file.h"
+#include "lib/base/textfile.h"
 
 #define INCLUDES_MAX 10 /* one in the other */
 #define SYNTAX ": write name = value; where value is a number, true, false, or \"text in quotes\""

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/plain_text.h"
+#include "lib/base/plain_text.h"
 #include "daemon/base/manual.h"
 
 void settings_print_help(void)

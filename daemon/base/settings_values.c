@@ -1,7 +1,7 @@
 /* A value of a setting from its text: numbers, sizes, times, addresses, the list
  * of members.
  *
- * Sizes, times and spans: core/units.h. Without a unit they are bytes, milliseconds and seconds.
+ * Sizes, times and spans: lib/base/units.h. Without a unit they are bytes, milliseconds and seconds.
  *
  * Failure modes: a value that is malformed or out of its limits is one line on
  * stderr that says where it came from and what was expected; the setting stays
@@ -17,10 +17,10 @@
 #include <strings.h>
 
 #include "lib/archive/age_keys.h"
-#include "core/error.h"
-#include "core/plain_text.h"
+#include "lib/base/error.h"
+#include "lib/base/plain_text.h"
 
-#define PEER_ADDRESS_MAX 95 /* what the handshake carries, core/handshake.h */
+#define PEER_ADDRESS_MAX 95 /* what the handshake carries, lib/wire/handshake.h */
 
 /* --- errors --------------------------------------------------------------- */
 

@@ -7,8 +7,8 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "core/dirfile.h"
-#include "core/parcel.h"
+#include "lib/base/dirfile.h"
+#include "lib/format/parcel.h"
 #include "daemon/base/descriptors.h"
 
 #define SPARE_INODES 32 /* a new database and its history take about ten, and raft's log needs the rest */

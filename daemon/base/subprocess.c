@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define READ_BYTES (64u << 10)
 #define ARGUMENTS_MAX 16

@@ -1,4 +1,4 @@
-/* A process that the daemon starts and talks to over a socket. Its own first steps are in core/child.h.
+/* A process that the daemon starts and talks to over a socket. Its own first steps are in lib/base/child.h.
  * The owner ends its use with subprocess_release or subprocess_close, in a callback or not, and gets no
  * callback after that. Loop thread only. */
 #ifndef FLOTILLA_SUBPROCESS_H
@@ -6,7 +6,7 @@
 
 #include <uv.h>
 
-#include "core/buf.h"
+#include "lib/base/buf.h"
 
 struct subprocess_kind
 {

@@ -8,8 +8,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/dirfile.h"
-#include "core/error.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
 #include "daemon/base/owner.h"
 
 static int check(const char *dir, const char *file, char *why, size_t size)

@@ -13,11 +13,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/db_name.h"
-#include "core/dirfile.h"
-#include "core/nodefile.h"
-#include "core/perms.h"
-#include "core/read_page.h"
+#include "lib/base/db_name.h"
+#include "lib/base/dirfile.h"
+#include "lib/directory/nodefile.h"
+#include "lib/base/perms.h"
+#include "lib/directory/read_page.h"
 #include "daemon/base/owner.h"
 
 /* ---- Who it is ------------------------------------------------------------------------------- */

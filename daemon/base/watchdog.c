@@ -11,8 +11,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "core/process_state.h"
+#include "lib/base/error.h"
+#include "lib/base/process_state.h"
 #include "daemon/base/log.h"
 
 #define LOOKS 10 /* without a word, and the daemon hangs */

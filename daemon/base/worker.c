@@ -22,8 +22,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "core/clock.h"
-#include "core/error.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
 
 #define POOL_THREADS 64 /* a job may wait for a lock, or hash a large database */
 #define SPARE_NS 3000000000u

@@ -3,7 +3,7 @@
 
 #include <assert.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define FRAMES_MAX (2 * BACKLOG_BYTES + BACKLOG_AHEAD_BYTES + 2 * WIRE_BODY_MAX)
 #define OFFSET_BYTES 4

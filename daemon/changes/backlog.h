@@ -3,7 +3,7 @@
 #ifndef FLOTILLA_CHANGES_BACKLOG_H
 #define FLOTILLA_CHANGES_BACKLOG_H
 
-#include "core/changes_frame.h"
+#include "lib/wire/changes_frame.h"
 
 #define BACKLOG_BYTES (1u << 20)        /* of frames that were read: at least so many stay, at most twice */
 #define BACKLOG_AHEAD_BYTES (256u << 10) /* with so many unread, it wants no more */

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define PART_BYTES (64u << 10)
 #define END_BYTES 256 /* of an event's head, and of its tail */

@@ -4,8 +4,8 @@
 #include <sodium.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/fileio.h"
+#include "lib/base/error.h"
+#include "lib/base/fileio.h"
 #include "daemon/sql/value.h"
 
 #define WRITE_BYTES (32u << 10)

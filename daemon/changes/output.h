@@ -1,11 +1,11 @@
-/* The worker's output: text and JSON values, cut into frames (core/changes_frame.h) and written with
+/* The worker's output: text and JSON values, cut into frames (lib/wire/changes_frame.h) and written with
  * blocking calls. A value of any size takes little memory. The first error stays in rc, and turns all later
  * calls into no-ops. */
 #ifndef FLOTILLA_CHANGES_OUTPUT_H
 #define FLOTILLA_CHANGES_OUTPUT_H
 
 #include "lib/btree/differ.h"
-#include "core/changes_frame.h"
+#include "lib/wire/changes_frame.h"
 
 struct output
 {

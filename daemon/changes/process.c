@@ -1,5 +1,5 @@
 /* A source's worker (worker.h) as the daemon sees it. */
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/base/node.h"
 #include "daemon/base/subprocess.h"

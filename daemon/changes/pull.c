@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/changes/consumers.h"
 #include "daemon/members/peers.h"
 

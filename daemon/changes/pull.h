@@ -1,4 +1,4 @@
-/* Answering CHANGES (core/wire.h), for a client or a member. Each request is a consumer of its own, so
+/* Answering CHANGES (lib/wire/wire.h), for a client or a member. Each request is a consumer of its own, so
  * the daemon remembers nothing between two of them. Loop thread only. */
 #ifndef FLOTILLA_CHANGES_PULL_H
 #define FLOTILLA_CHANGES_PULL_H

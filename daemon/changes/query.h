@@ -1,4 +1,4 @@
-/* What a consumer asks for, and its cursor: a place (core/changes_frame.h) between two events, as text.
+/* What a consumer asks for, and its cursor: a place (lib/wire/changes_frame.h) between two events, as text.
  *
  *   TXID-CHECKSUM-LIFE                after a transaction
  *   TXID-CHECKSUM-LIFE-tCOUNT-QUERY   after COUNT of its changes; with "s", of a snapshot's
@@ -7,7 +7,7 @@
 #ifndef FLOTILLA_CHANGES_QUERY_H
 #define FLOTILLA_CHANGES_QUERY_H
 
-#include "core/changes_frame.h"
+#include "lib/wire/changes_frame.h"
 
 #define QUERY_TABLES_BYTES 4096
 #define QUERY_CURSOR_BYTES 96

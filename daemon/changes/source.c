@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/history/history.h"

@@ -6,7 +6,7 @@
 #ifndef FLOTILLA_CHANGES_UNKNOWN_TABLES_H
 #define FLOTILLA_CHANGES_UNKNOWN_TABLES_H
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/changes/output.h"
 #include "daemon/changes/query.h"
 

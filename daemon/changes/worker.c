@@ -9,9 +9,9 @@
 #include <sys/resource.h>
 #include <sys/socket.h>
 
-#include "core/child.h"
-#include "core/clock.h"
-#include "core/error.h"
+#include "lib/base/child.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
 #include "daemon/base/owner.h"
 #include "daemon/changes/event.h"
 #include "lib/dialect/library.h"

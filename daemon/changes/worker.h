@@ -2,7 +2,7 @@
  *
  * It is this same program, with a socket as CHANGES_WORKER_FD. The daemon sends a struct changes_order, and
  * then a u64 whenever the recorder has written more: the txid that the track should reach. The worker
- * answers with frames (core/changes_frame.h). The first is empty, and confirms the place. */
+ * answers with frames (lib/wire/changes_frame.h). The first is empty, and confirms the place. */
 #ifndef FLOTILLA_CHANGES_WORKER_H
 #define FLOTILLA_CHANGES_WORKER_H
 

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/db_status.h"

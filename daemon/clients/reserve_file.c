@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/parcels.h"

@@ -1,8 +1,8 @@
-/* Keeps the setting `reserve` in the file where applications look for it (core/reserve_mode.h). */
+/* Keeps the setting `reserve` in the file where applications look for it (lib/directory/reserve_mode.h). */
 #ifndef FLOTILLA_RESERVE_FILE_H
 #define FLOTILLA_RESERVE_FILE_H
 
-#include "core/reserve_mode.h"
+#include "lib/directory/reserve_mode.h"
 #include "daemon/base/worker.h"
 
 struct node;

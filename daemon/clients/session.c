@@ -18,7 +18,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/base/link.h"
 #include "daemon/base/log.h"

@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/channel.h"
 #include "daemon/base/user.h"
 #include "daemon/clients/session_impl.h"

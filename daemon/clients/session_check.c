@@ -1,9 +1,9 @@
 /* The order by which `flotilla restore` learns whether a transaction can replace a database
- * (WIRE_VERB_CHECK in core/wire.h). Each request compares the replica's next pages with their hashes.
+ * (WIRE_VERB_CHECK in lib/wire/wire.h). Each request compares the replica's next pages with their hashes.
  * What it finds is repaired like any corrupt page. A reader has one page checked so (WIRE_VERB_PAGE). */
 #include <stdlib.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/db.h"
 #include "daemon/db/db_damage.h"

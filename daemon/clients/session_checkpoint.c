@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/db.h"
 #include "daemon/db/upkeep.h"

@@ -1,5 +1,5 @@
 /* The clients of a lame duck (drain.h): told of it, and let go one by one. */
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #include "daemon/clients/session.h"
 #include "daemon/clients/session_impl.h"

@@ -8,7 +8,7 @@
 #include <stdint.h>
 #include <uv.h>
 
-#include "core/buf.h"
+#include "lib/base/buf.h"
 #include "daemon/base/link.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/reserve_file.h"

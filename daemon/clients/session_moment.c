@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/changes/pull.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/history/moments.h"

@@ -8,9 +8,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/db_place.h"
-#include "core/error.h"
-#include "core/replica.h"
+#include "lib/directory/db_place.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
 #include "daemon/clients/drain.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/db_facts.h"

@@ -1,7 +1,7 @@
-/* A runner's report (core/program.h) goes on to the leader, with a word on this node's health. */
+/* A runner's report (lib/format/program.h) goes on to the leader, with a word on this node's health. */
 #include <stdlib.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/programs/programs.h"

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/status/status.h"
 #include "daemon/clients/db_status.h"
 #include "daemon/clients/node_status.h"

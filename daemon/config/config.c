@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/dirfile.h"
-#include "core/error.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/db/db.h"
 #include "daemon/db/scrub.h"

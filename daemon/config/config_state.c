@@ -1,5 +1,5 @@
 /* The cluster's settings in Raft's state machine; see config.h. */
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/config/config.h"
 
 bool config_apply(struct node *n, struct cursor body)

@@ -24,10 +24,10 @@
 #include <string.h>
 
 #include "lib/btree/wipe.h"
-#include "core/error.h"
-#include "core/moment.h"
-#include "core/replica.h"
-#include "core/wal.h"
+#include "lib/base/error.h"
+#include "lib/base/moment.h"
+#include "lib/replica/replica.h"
+#include "lib/format/wal.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/catch_up.h"

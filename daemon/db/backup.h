@@ -32,7 +32,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "core/position.h"
+#include "lib/base/position.h"
 #include "daemon/base/share.h"
 
 struct node;

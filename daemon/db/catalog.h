@@ -10,10 +10,10 @@
 
 #include <stdint.h>
 
-#include "core/commit_id.h"
-#include "core/life.h"
-#include "core/name_list.h"
-#include "core/replica.h"
+#include "lib/format/commit_id.h"
+#include "lib/base/life.h"
+#include "lib/base/name_list.h"
+#include "lib/replica/replica.h"
 #include "daemon/db/outcomes.h"
 #include "daemon/db/scrub.h"
 #include "daemon/status/replica_state.h"
@@ -63,7 +63,7 @@ struct db_row
     uint32_t n_pages, page_size;
     bool created_exact;
 
-    uint64_t created_term; /* with created, its life (core/life.h) */
+    uint64_t created_term; /* with created, its life (lib/base/life.h) */
 
     /* While it is asleep. */
     struct outcomes outcomes;

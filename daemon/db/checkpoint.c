@@ -35,11 +35,11 @@
 #include <sys/param.h>
 #include <unistd.h>
 
-#include "core/clock.h"
-#include "core/error.h"
-#include "core/process_state.h"
-#include "core/replica.h"
-#include "core/wal.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
+#include "lib/base/process_state.h"
+#include "lib/replica/replica.h"
+#include "lib/format/wal.h"
 #include "daemon/base/log.h"
 #include "daemon/db/db.h"
 #include "daemon/members/peers.h"

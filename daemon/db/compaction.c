@@ -23,8 +23,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "core/error.h"
-#include "core/replica.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
 #include "daemon/base/log.h"
 #include "daemon/db/db_facts.h"
 #include "daemon/db/log_tail.h"

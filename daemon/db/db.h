@@ -24,9 +24,9 @@
 #include <stdint.h>
 #include <uv.h>
 
-#include "core/entry.h"
-#include "core/posfile.h"
-#include "core/replica.h"
+#include "lib/format/entry.h"
+#include "lib/format/posfile.h"
+#include "lib/replica/replica.h"
 #include "daemon/base/holder.h"
 #include "daemon/base/node.h"
 #include "daemon/base/worker.h"
@@ -465,7 +465,7 @@ int db_token_outcome(const struct db *db, uint64_t txid, uint64_t commit_id);
 /* Does the id say that it is of such a transaction? */
 bool db_disowns(const struct db *db, uint64_t commit_id);
 
-/* Databases can share an origin (core/commit_id.h). True if each one with this id's origin has another transaction
+/* Databases can share an origin (lib/format/commit_id.h). True if each one with this id's origin has another transaction
  * at txid. A dropped database denies nothing. */
 bool dbs_all_deny(const struct node *n, uint64_t txid, uint64_t commit_id);
 void db_note_dropped_origins(const struct db *db);

@@ -1,8 +1,8 @@
 /* Transactions without a page; see db.h. */
 #include <string.h>
 
-#include "core/error.h"
-#include "core/txn_builder.h"
+#include "lib/base/error.h"
+#include "lib/format/txn_builder.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/members/peers.h"

@@ -1,7 +1,7 @@
 /* See db_lack.h. */
 #include "daemon/db/db_lack.h"
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/db/db_impl.h"
 #include "daemon/db/log_tail.h"
 #include "daemon/db/parcels.h"

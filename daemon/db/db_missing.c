@@ -5,8 +5,8 @@
  * node could serve it, so this one stays ready for the other databases. */
 #include <stdio.h>
 
-#include "core/db_place.h"
-#include "core/posfile.h"
+#include "lib/directory/db_place.h"
+#include "lib/format/posfile.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_copies.h"

@@ -4,9 +4,9 @@
  * the same template a moment earlier, or a first transaction was rolled back. Once the file is
  * finished it is opened as content of no known position. It then finds itself in the log, goes to
  * the other nodes (seed.c), or is set aside. */
-#include "core/db_place.h"
-#include "core/error.h"
-#include "core/newfile.h"
+#include "lib/directory/db_place.h"
+#include "lib/base/error.h"
+#include "lib/directory/newfile.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
 

@@ -1,6 +1,6 @@
 /* What became of a transaction; see db.h. */
-#include "core/commit_id.h"
-#include "core/error.h"
+#include "lib/format/commit_id.h"
+#include "lib/base/error.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/members/members.h"

@@ -15,7 +15,7 @@
  * ended the files stay as they are. The writing does not end: nor does the wait. */
 #include <stdlib.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"

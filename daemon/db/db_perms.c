@@ -7,10 +7,10 @@
 #include <unistd.h>
 #include <xxhash.h>
 
-#include "core/db_place.h"
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/nodefile.h"
+#include "lib/directory/db_place.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/directory/nodefile.h"
 #include "daemon/base/log.h"
 #include "daemon/db/db_impl.h"
 #include "daemon/db/perms_text.h"

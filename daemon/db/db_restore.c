@@ -3,10 +3,10 @@
  *
  *  - each LOOK_MS a look whether they are where they were opened; and whether somebody has
  *    written to them, which is db_overwritten.c's; and whether their mode has changed.
- *    Whatever writes to them or closes them looks for itself (core/replica_own.c)
+ *    Whatever writes to them or closes them looks for itself (lib/replica/replica_own.c)
  *  - no: nothing more is applied to them; the client that has the fence ends
  *  - the worker writes the content to new files, out of the old ones that are open here
- *    (core/replica_restore.c): no other node is needed, and a cluster of one has none
+ *    (lib/replica/replica_restore.c): no other node is needed, and a cluster of one has none
  *
  * Whoever has the old files open is told by the extension to open the database again.
  *
@@ -15,8 +15,8 @@
  * it is tried again for ever, as they are all there is. */
 #include <stdlib.h>
 
-#include "core/db_place.h"
-#include "core/error.h"
+#include "lib/directory/db_place.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"

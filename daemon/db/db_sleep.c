@@ -1,15 +1,15 @@
 /* Which databases are open; see db_sleep.h.
  *
  * Failure modes: a replica cannot be synced, or somebody has changed its files: it stays open, where
- * that is seen to. Its locks cannot be kept (core/replica_guard.c): of a few databases all stay
+ * that is seen to. Its locks cannot be kept (lib/replica/replica_guard.c): of a few databases all stay
  * open; of many, one line says that programs without the extension can write to some. */
 #include "daemon/db/db_sleep.h"
 
 #include <malloc.h>
 #include <stdlib.h>
 
-#include "core/dirfile.h"
-#include "core/error.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"

@@ -7,7 +7,7 @@
  *   INDEX   --answer--------> SPREAD    all nodes that are connected come there, and
  *                                       have removed the files: done
  *
- * An order removes one life (core/life.h): that which the leader names in its first answer.
+ * An order removes one life (lib/base/life.h): that which the leader names in its first answer.
  *
  * A writer is waited for, DROP_WAIT_MS at most, as by PostgreSQL's DROP DATABASE;
  * then the order is refused and nothing was changed. Readers are not: they keep the
@@ -21,7 +21,7 @@
 #ifndef FLOTILLA_DROP_H
 #define FLOTILLA_DROP_H
 
-#include "core/position.h"
+#include "lib/base/position.h"
 
 #define DROP_WAIT_MS 5000
 #define DROP_TEXT 400

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "core/db_place.h"
+#include "lib/directory/db_place.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/members/peers.h"

@@ -6,7 +6,7 @@
 #ifndef FLOTILLA_FOLDERS_H
 #define FLOTILLA_FOLDERS_H
 
-#include "core/wire.h"
+#include "lib/wire/wire.h"
 
 struct node;
 

@@ -15,7 +15,7 @@
 #ifndef FLOTILLA_GATE_H
 #define FLOTILLA_GATE_H
 
-#include "core/entry.h"
+#include "lib/format/entry.h"
 #include "daemon/members/peers.h"
 #include "daemon/raft/raft_guard.h"
 

@@ -9,7 +9,7 @@
 
 #include <stdint.h>
 
-#include "core/replica.h"
+#include "lib/replica/replica.h"
 #include "daemon/base/worker.h"
 
 struct db;

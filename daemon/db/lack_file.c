@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/dirfile.h"
-#include "core/error.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/db/db.h"
 #include "daemon/db/parcels.h"

@@ -8,8 +8,8 @@
 #ifndef FLOTILLA_LACK_NOTE_H
 #define FLOTILLA_LACK_NOTE_H
 
-#include "core/db_name.h"
-#include "core/position.h"
+#include "lib/base/db_name.h"
+#include "lib/base/position.h"
 
 #define LACK_NOTE_NAMES 32
 #define LACK_NOTE_BYTES (128 + LACK_NOTE_NAMES * (sizeof "lacks " + DB_NAME_MAX))

@@ -7,9 +7,9 @@
 #include <string.h>
 #include <sys/prctl.h>
 
-#include "core/clock.h"
-#include "core/db_name.h"
-#include "core/plain_text.h"
+#include "lib/base/clock.h"
+#include "lib/base/db_name.h"
+#include "lib/base/plain_text.h"
 #include "daemon/base/log.h"
 
 #define PAUSE_MS 2000

@@ -1,4 +1,4 @@
-/* Keeps the list of this node's local files (core/local_files.h) for status.
+/* Keeps the list of this node's local files (lib/directory/local_files.h) for status.
  *
  * The disk is the only record, so the list needs no help from `flotilla run`, and is the same after
  * a restart. The scan has a thread and not a worker, since it cannot share the loop's descriptors.
@@ -6,7 +6,7 @@
 #ifndef FLOTILLA_LOCAL_SCAN_H
 #define FLOTILLA_LOCAL_SCAN_H
 
-#include "core/local_files.h"
+#include "lib/directory/local_files.h"
 
 /* Once in a process. dir is copied. A failure is logged, and leaves the list empty. */
 void local_scan_start(const char *dir);

@@ -4,7 +4,7 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/db/db.h"
 #include "daemon/db/parcels.h"
 #include "daemon/raft/raft_guard.h"

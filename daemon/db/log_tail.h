@@ -6,7 +6,7 @@
 #ifndef FLOTILLA_LOG_TAIL_H
 #define FLOTILLA_LOG_TAIL_H
 
-#include "core/buf.h"
+#include "lib/base/buf.h"
 #include "daemon/journal/journal.h"
 
 struct db;

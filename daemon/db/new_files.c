@@ -1,7 +1,7 @@
 /* Files that others made; see new_files.h.
  *
  *  - new_files_tick has the tree looked at, and picks a file that may be taken
- *  - the worker looks whether it is finished (core/newfile.h), then opens it as a
+ *  - the worker looks whether it is finished (lib/directory/newfile.h), then opens it as a
  *    replica: that waits for whoever is writing, puts it into WAL mode and hashes its
  *    pages; and closes it again
  *  - CREATE is proposed; when raft has applied it, db.c opens the file
@@ -16,10 +16,10 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "core/error.h"
-#include "core/newfile.h"
-#include "core/posfile.h"
-#include "core/replica.h"
+#include "lib/base/error.h"
+#include "lib/directory/newfile.h"
+#include "lib/format/posfile.h"
+#include "lib/replica/replica.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"

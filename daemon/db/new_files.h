@@ -2,7 +2,7 @@
  * made or copied there without the extension, and copies that were set aside.
  *
  *   a database of a name that the cluster does not know
- *     written to, or incomplete      left alone (core/newfile.h)
+ *     written to, or incomplete      left alone (lib/directory/newfile.h)
  *     in use by a program            its transaction is waited for
  *     adopt is off                   left alone
  *     else                           put into WAL mode, then CREATE is proposed: now it is
@@ -26,8 +26,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "core/db_name.h"
-#include "core/name_list.h"
+#include "lib/base/db_name.h"
+#include "lib/base/name_list.h"
 #include "daemon/status/status.h"
 #include "daemon/base/worker.h"
 #include "daemon/db/tree.h"

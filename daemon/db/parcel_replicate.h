@@ -1,4 +1,4 @@
-/* Bringing a parcel (core/parcel.h) to the other members, before raft's log names it.
+/* Bringing a parcel (lib/format/parcel.h) to the other members, before raft's log names it.
  *
  *   FILLING --all is written--> SPREADING    what is there already is sent meanwhile
  *   SPREADING --a majority of voters that count has it on disk, the leader included--> done(FLO_OK)
@@ -12,7 +12,7 @@
 
 #include <stdint.h>
 
-#include "core/parcel.h"
+#include "lib/format/parcel.h"
 #include "daemon/status/status.h"
 
 struct node;

@@ -5,7 +5,7 @@
 #ifndef FLOTILLA_PARCEL_REPLICATE_IMPL_H
 #define FLOTILLA_PARCEL_REPLICATE_IMPL_H
 
-#include "core/entry.h"
+#include "lib/format/entry.h"
 #include "daemon/base/worker.h"
 #include "daemon/db/parcel_replicate.h"
 #include "daemon/members/peers.h"

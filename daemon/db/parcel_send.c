@@ -8,8 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/fileio.h"
+#include "lib/base/error.h"
+#include "lib/base/fileio.h"
 #include "daemon/base/node.h"
 #include "daemon/db/parcels.h"
 #include "daemon/members/voters.h"

@@ -14,8 +14,8 @@
 #include <sys/random.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "core/replica.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"

@@ -1,4 +1,4 @@
-/* The parcels (core/parcel.h) of this node: those that other members send, and what becomes
+/* The parcels (lib/format/parcel.h) of this node: those that other members send, and what becomes
  * of all.
  *
  *   COMING --all of it is on the disk--> WHOLE
@@ -15,7 +15,7 @@
 
 #include <stdint.h>
 
-#include "core/parcel.h"
+#include "lib/format/parcel.h"
 #include "daemon/status/status.h"
 #include "daemon/base/worker.h"
 

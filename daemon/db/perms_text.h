@@ -8,8 +8,8 @@
 #ifndef FLOTILLA_PERMS_TEXT_H
 #define FLOTILLA_PERMS_TEXT_H
 
-#include "core/perms.h"
-#include "core/registry_table.h"
+#include "lib/base/perms.h"
+#include "lib/format/registry_table.h"
 
 #define PERMS_DEFAULT "G::6,o::0"
 #define PERMS_CLOSED "G::0,o::0"

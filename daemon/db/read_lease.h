@@ -1,5 +1,5 @@
 /* This node's read lease. While it lasts, no COMMIT returns anywhere before this node has *reached* it, so its
- * clients read their files without asking anybody (core/read_page.h). daemon/leader/readers.h is the other side.
+ * clients read their files without asking anybody (lib/directory/read_page.h). daemon/leader/readers.h is the other side.
  *
  *     holder   ASK_LEASE at t ---------------- 9/10 of ms -----------------> the lease ends
  *     leader        READ_LEASE: index, ms ----------------- ms ------------------> it waits no longer
@@ -15,8 +15,8 @@
 #ifndef FLOTILLA_READ_LEASE_H
 #define FLOTILLA_READ_LEASE_H
 
-#include "core/entry.h"
-#include "core/read_page.h"
+#include "lib/format/entry.h"
+#include "lib/directory/read_page.h"
 #include "daemon/members/peers.h"
 
 #define READ_LEASE_AWAITED 128

@@ -17,8 +17,8 @@
 
 #include <stdint.h>
 
-#include "core/replica.h"
-#include "core/wire.h"
+#include "lib/replica/replica.h"
+#include "lib/wire/wire.h"
 
 struct node;
 struct db;

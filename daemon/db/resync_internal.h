@@ -6,7 +6,7 @@
 
 #include <stdint.h>
 
-#include "core/wire.h"
+#include "lib/wire/wire.h"
 #include "daemon/status/status.h"
 
 struct node;

@@ -1,5 +1,5 @@
 /* Resync: from which node, in batches of what size, and when again after a failure. */
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/resync.h"

@@ -23,9 +23,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/pages.h"
-#include "core/wal.h"
+#include "lib/base/error.h"
+#include "lib/wire/pages.h"
+#include "lib/format/wal.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"

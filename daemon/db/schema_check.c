@@ -7,8 +7,8 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "core/buf.h"
-#include "core/error.h"
+#include "lib/base/buf.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "lib/dialect/dialect.h"
 #include "lib/dialect/library.h"

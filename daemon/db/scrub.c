@@ -39,7 +39,7 @@
 #include <uv.h>
 #include <xxhash.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"

@@ -7,7 +7,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "core/replica.h"
+#include "lib/replica/replica.h"
 #include "daemon/base/worker.h"
 
 struct node;

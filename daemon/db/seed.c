@@ -1,5 +1,5 @@
 /* A replica whose content only this node has, and a cluster that has nothing yet: its
- * pages go to the others as transactions (core/replica_seed.c), one after the other.
+ * pages go to the others as transactions (lib/replica/replica_seed.c), one after the other.
  *
  *  - the worker makes the next one from where the chain is, and syncs the replica before
  *    the first: this node's log may be compacted before the last
@@ -20,7 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"

@@ -13,14 +13,14 @@
 #include <unistd.h>
 #include <xxhash.h>
 
-#include "core/clock.h"
-#include "core/db_name.h"
-#include "core/db_place.h"
-#include "core/newfile.h"
-#include "core/nodefile.h"
-#include "core/posfile.h"
-#include "core/replica.h"
-#include "core/replica_xattr.h"
+#include "lib/base/clock.h"
+#include "lib/base/db_name.h"
+#include "lib/directory/db_place.h"
+#include "lib/directory/newfile.h"
+#include "lib/directory/nodefile.h"
+#include "lib/format/posfile.h"
+#include "lib/replica/replica.h"
+#include "lib/replica/replica_xattr.h"
 #include "daemon/base/log.h"
 
 #define SMALL_ENTRIES 128

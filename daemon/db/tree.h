@@ -14,7 +14,7 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
-#include "core/name_list.h"
+#include "lib/base/name_list.h"
 
 enum sighting_kind {
     SEEN_NAME,    /* a database may have this name; its files may be there or not */

@@ -7,7 +7,7 @@
 #include <stdint.h>
 #include <uv.h>
 
-#include "core/db_name.h"
+#include "lib/base/db_name.h"
 #include "daemon/base/worker.h"
 #include "daemon/db/log_reach.h"
 

@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/plain_text.h"
+#include "lib/base/error.h"
+#include "lib/base/plain_text.h"
 
 #define ANSWER_MS 30000
 #define INTERVALS 30 /* archive intervals between two probes, because each request costs money */

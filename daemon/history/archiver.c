@@ -8,11 +8,11 @@
 #include <unistd.h>
 #include <xxhash.h>
 
-#include "core/clock.h"
-#include "core/entry.h"
-#include "core/error.h"
-#include "core/plain_text.h"
-#include "core/sibling.h"
+#include "lib/base/clock.h"
+#include "lib/format/entry.h"
+#include "lib/base/error.h"
+#include "lib/base/plain_text.h"
+#include "lib/base/sibling.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/history/history.h"

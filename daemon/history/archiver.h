@@ -7,7 +7,7 @@
 #include <limits.h>
 #include <uv.h>
 
-#include "core/buf.h"
+#include "lib/base/buf.h"
 #include "daemon/history/archive_probe.h"
 #include "daemon/status/status.h"
 

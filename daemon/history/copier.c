@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "core/clock.h"
-#include "core/error.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"

@@ -8,8 +8,8 @@
 #ifndef FLOTILLA_COPIER_H
 #define FLOTILLA_COPIER_H
 
-#include "core/db_name.h"
-#include "core/moment.h"
+#include "lib/base/db_name.h"
+#include "lib/base/moment.h"
 #include "daemon/base/worker.h"
 #include "daemon/db/backup.h"
 

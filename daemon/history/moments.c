@@ -10,9 +10,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/clock.h"
-#include "core/error.h"
-#include "core/perms.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
+#include "lib/base/perms.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/catch_up.h"

@@ -29,7 +29,7 @@ struct node;
 struct moment_query
 {
     const char *db;     /* "": none; an overview that only waits until the files are current */
-    const char *at;     /* core/moment.h; NULL: only for an overview */
+    const char *at;     /* lib/base/moment.h; NULL: only for an overview */
     bool is_admin;      /* others do not see earlier databases of this name */
     unsigned n_changes; /* not 0: an overview with so many, and no file */
     const char *typed;  /* what the user wrote for db, which may also mean a dropped database */

@@ -9,10 +9,10 @@
 #include <sys/stat.h>
 #include <xxhash.h>
 
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/plain_text.h"
-#include "core/wal.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/base/plain_text.h"
+#include "lib/format/wal.h"
 #include "daemon/db/db.h"
 #include "daemon/db/new_files.h"
 #include "daemon/db/parcels.h"

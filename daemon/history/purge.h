@@ -19,7 +19,7 @@
 #ifndef FLOTILLA_PURGE_H
 #define FLOTILLA_PURGE_H
 
-#include "core/name_list.h"
+#include "lib/base/name_list.h"
 #include "daemon/base/worker.h"
 #include "lib/history/purge_point.h"
 

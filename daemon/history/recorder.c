@@ -9,8 +9,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "core/parcel.h"
+#include "lib/base/error.h"
+#include "lib/format/parcel.h"
 #include "daemon/history/recorder_impl.h"
 #include "lib/history/digest.h"
 #include "lib/history/segment.h"

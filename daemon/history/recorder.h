@@ -16,9 +16,9 @@
 
 #include <sys/types.h>
 
-#include "core/entry.h"
-#include "core/error.h"
-#include "core/name_list.h"
+#include "lib/format/entry.h"
+#include "lib/base/error.h"
+#include "lib/base/name_list.h"
 #include "daemon/status/status.h"
 #include "lib/history/excerpt.h"
 #include "lib/history/ltx.h"

@@ -2,7 +2,7 @@
  *
  * The size of a step is known only if this node's own clock made it. Another node's step cannot be
  * told from a delay of its entries. */
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/history/recorder_impl.h"
 #include "lib/history/era.h"
 

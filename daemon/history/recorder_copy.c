@@ -9,8 +9,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "core/wal.h"
+#include "lib/base/error.h"
+#include "lib/format/wal.h"
 #include "daemon/history/recorder_impl.h"
 
 #define FRAGMENT_WAIT_US (10 * SECOND_US) /* for the rest of a transaction that is half there */

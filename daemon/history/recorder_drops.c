@@ -8,7 +8,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/history/recorder_impl.h"
 #include "lib/history/segment.h"
 

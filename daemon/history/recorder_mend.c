@@ -10,8 +10,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "core/parcel.h"
+#include "lib/base/error.h"
+#include "lib/format/parcel.h"
 #include "daemon/history/recorder_impl.h"
 #include "lib/history/era.h"
 #include "lib/history/segment.h"

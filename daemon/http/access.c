@@ -14,8 +14,8 @@
 #include <jansson.h>
 #include <sodium.h>
 
-#include "core/error.h"
-#include "core/nodefile.h"
+#include "lib/base/error.h"
+#include "lib/directory/nodefile.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/node.h"
 #include "daemon/base/owner_of.h"

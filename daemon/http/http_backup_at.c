@@ -17,7 +17,7 @@
 
 #include "lib/btree/btree.h"
 #include "lib/btree/wipe.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/node.h"
 #include "daemon/history/history.h"
 #include "daemon/history/moments.h"

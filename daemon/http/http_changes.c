@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/node.h"
 #include "daemon/changes/consumers.h"
 #include "daemon/changes/event.h"

@@ -8,8 +8,8 @@
 #include <jansson.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/plain_text.h"
+#include "lib/base/error.h"
+#include "lib/base/plain_text.h"
 #include "daemon/config/config.h"
 #include "daemon/history/history.h"
 #include "daemon/http/http_routes.h"

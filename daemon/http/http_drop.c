@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/wire.h"
+#include "lib/base/error.h"
+#include "lib/wire/wire.h"
 #include "daemon/base/node.h"
 #include "daemon/db/catalog.h"
 #include "daemon/db/drop.h"

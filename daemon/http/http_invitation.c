@@ -8,7 +8,7 @@
 #include <jansson.h>
 #include <time.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"

@@ -18,8 +18,8 @@
 #include <string.h>
 #include <sys/random.h>
 
-#include "core/clock.h"
-#include "core/error.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/node_status.h"
 #include "daemon/http/http.h"

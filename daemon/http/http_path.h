@@ -12,7 +12,7 @@
 #ifndef FLOTILLA_HTTP_PATH_H
 #define FLOTILLA_HTTP_PATH_H
 
-#include "core/db_name.h"
+#include "lib/base/db_name.h"
 #include "daemon/sql/service.h"
 
 #define HTTP_LIBSQL_URL "http://NODE/_libsql/NAME/fresh/db"

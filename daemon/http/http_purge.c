@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/node.h"
 #include "daemon/db/catalog.h"
 #include "daemon/history/purge.h"

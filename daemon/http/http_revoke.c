@@ -6,7 +6,7 @@
 #include <jansson.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/node.h"
 #include "daemon/http/http_routes.h"
 #include "daemon/members/members.h"

@@ -10,7 +10,7 @@
 #include <sys/resource.h>
 #include <uv.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/node_status.h"

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/upkeep.h"

@@ -11,8 +11,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "core/nodefile.h"
+#include "lib/base/error.h"
+#include "lib/directory/nodefile.h"
 #include "daemon/base/owner_of.h"
 
 #define BACKLOG 1024

@@ -4,7 +4,7 @@
 
 #include <stddef.h>
 
-#include "core/address.h"
+#include "lib/wire/address.h"
 
 /* Bind one address of HOST:PORT; hidden is as address_hides leaves it. FLO_INVALID, FLO_IO: errmsg says why. */
 int listen_on(const char *address, int *fd, char hidden[ADDRESS_WHY_BYTES], char *errmsg, size_t errmsg_n);

@@ -22,7 +22,7 @@
 #ifndef FLOTILLA_RELAY_H
 #define FLOTILLA_RELAY_H
 
-#include "core/wire.h"
+#include "lib/wire/wire.h"
 
 #define RELAY_PIECE (128u << 10)
 

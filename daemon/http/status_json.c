@@ -14,7 +14,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/events.h"
 #include "daemon/base/samples.h"
 #include "daemon/http/status_programs.h"

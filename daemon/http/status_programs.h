@@ -1,4 +1,4 @@
-/* The words for the programs that run on one node at a time (core/program.h). The page and the
+/* The words for the programs that run on one node at a time (lib/format/program.h). The page and the
  * flotilla command take them from /status, so they all agree. Pure functions of the status.
  *
  * A program's problem is never a node's: it changes neither readiness nor health, because rollouts

@@ -3,8 +3,8 @@
 
 #include <string.h>
 
-#include "core/buf.h"
-#include "core/error.h"
+#include "lib/base/buf.h"
+#include "lib/base/error.h"
 
 #define FORMAT 1
 #define SERVERS_MAX 1000

@@ -24,8 +24,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "core/fileio.h"
+#include "lib/base/error.h"
+#include "lib/base/fileio.h"
 #include "daemon/journal/journal_impl.h"
 
 #define KEEP_BYTES (1u << 20)   /* of the buffer, between two writes */

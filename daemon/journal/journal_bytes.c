@@ -4,7 +4,7 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define KIND_AT 8 /* what is hashed begins there */
 #define NUMBER_AT 16

@@ -33,7 +33,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "core/buf.h"
+#include "lib/base/buf.h"
 
 #define JOURNAL_HEAD 16
 #define FRAME_HEAD 32

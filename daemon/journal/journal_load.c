@@ -20,8 +20,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "core/fileio.h"
+#include "lib/base/error.h"
+#include "lib/base/fileio.h"
 #include "daemon/journal/configuration.h"
 #include "daemon/journal/journal_impl.h"
 

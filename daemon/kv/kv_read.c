@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/kv/kv_table.h"
 
 /* ---- One entry --------------------------------------------------------- */

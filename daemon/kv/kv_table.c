@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 static const char schema[] =
 #include "daemon/kv/kv_schema.h" /* from sql/kv.sql */

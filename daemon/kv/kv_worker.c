@@ -9,8 +9,8 @@
 
 #include <unistd.h>
 
-#include "core/clock.h"
-#include "core/error.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
 #include "daemon/kv/kv_table.h"
 
 #define OPEN_MS 1000      /* one attempt to open while idle */

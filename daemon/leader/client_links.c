@@ -15,9 +15,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/entry.h"
-#include "core/error.h"
-#include "core/secure.h"
+#include "lib/format/entry.h"
+#include "lib/base/error.h"
+#include "lib/wire/secure.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/base/link.h"

@@ -4,7 +4,7 @@
  *
  * A link comes in through the transport (handshake kind 4), which has judged
  * it as it judges the node itself: same number, same directory identity. It
- * speaks core/wire.h:
+ * speaks lib/wire/wire.h:
  *
  *   guest                              this node
  *                                 <--  WELCOME; or RESULT FLO_NOTLEADER: text
@@ -37,7 +37,7 @@
 #include <stdint.h>
 #include <uv.h>
 
-#include "core/wire.h"
+#include "lib/wire/wire.h"
 #include "daemon/base/holder.h"
 
 #define GUESTS_MAX 256

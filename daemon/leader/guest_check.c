@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/db/db.h"
 #include "daemon/leader/leader.h"
 

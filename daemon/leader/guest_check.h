@@ -1,7 +1,7 @@
 /* Does a guest use its node's files, or a copy of them?
  *
  * A guest holds a database's files while it asks for the lock. So if its node's daemon has them at the same
- * time, there are two sets. This also stops clones of whole disks, which core/home_record.h
+ * time, there are two sets. This also stops clones of whole disks, which lib/directory/home_record.h
  * does not. A daemon that is away cannot object. Loop thread only. */
 #ifndef FLOTILLA_GUEST_CHECK_H
 #define FLOTILLA_GUEST_CHECK_H

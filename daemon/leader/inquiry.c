@@ -1,12 +1,12 @@
-/* Who is at an address; see inquiry.h. A probe is told exactly why it is refused (core/handshake.h). */
+/* Who is at an address; see inquiry.h. A probe is told exactly why it is refused (lib/wire/handshake.h). */
 #include "daemon/leader/inquiry.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "core/error.h"
-#include "core/handshake.h"
+#include "lib/base/error.h"
+#include "lib/wire/handshake.h"
 #include "daemon/base/node.h"
 #include "daemon/members/members.h"
 

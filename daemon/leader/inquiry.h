@@ -8,7 +8,7 @@
 
 #include <stdint.h>
 
-#include "core/address.h"
+#include "lib/wire/address.h"
 #include "daemon/raft/transport.h"
 
 #define INQUIRY_TEXT 256

@@ -16,7 +16,7 @@
 #include <assert.h>
 #include <stdio.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/db/db.h"
 #include "daemon/db/upkeep.h"

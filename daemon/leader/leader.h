@@ -10,7 +10,7 @@
 
 #include <stdint.h>
 
-#include "core/wire.h"
+#include "lib/wire/wire.h"
 #include "daemon/base/holder.h"
 #include "daemon/db/lockq.h"
 #include "daemon/leader/mandate.h"

@@ -5,7 +5,7 @@
  * (ext/lock_reserve.c), because a reader must not make a write fail. */
 #include "daemon/leader/leader_impl.h"
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/db/db.h"
 #include "daemon/leader/client_links.h"
 

@@ -13,8 +13,8 @@
 #ifndef FLOTILLA_LEADER_IMPL_H
 #define FLOTILLA_LEADER_IMPL_H
 
-#include "core/commit_rules.h"
-#include "core/entry.h"
+#include "lib/replica/commit_rules.h"
+#include "lib/format/entry.h"
 #include "daemon/leader/leader.h"
 #include "daemon/base/node.h"
 

@@ -21,7 +21,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/db/db.h"
 #include "daemon/members/confirmation.h"
 #include "daemon/members/early_commit.h"

@@ -30,7 +30,7 @@
 #include <raft.h>
 #include <stdint.h>
 
-#include "core/entry.h"
+#include "lib/format/entry.h"
 #include "daemon/members/removal.h"
 #include "daemon/raft/raft_guard.h"
 #include "lib/trust/signature.h"

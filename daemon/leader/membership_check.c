@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/address.h"
-#include "core/error.h"
+#include "lib/wire/address.h"
+#include "lib/base/error.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/members/lacks.h"

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/node.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"

@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/handshake.h"
+#include "lib/base/error.h"
+#include "lib/wire/handshake.h"
 #include "daemon/base/node.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/members.h"

@@ -1,7 +1,7 @@
 /* See readers.h. */
 #include "daemon/leader/readers.h"
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/db/db.h"
 #include "daemon/leader/leader_impl.h"

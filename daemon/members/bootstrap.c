@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/members/peers.h"

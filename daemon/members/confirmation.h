@@ -1,6 +1,6 @@
 /* When a leader of an earlier term was last confirmed (CONFIRM_TERM).
  *
- * A program's lease runs from such a confirmation (core/program.h). Each voter tells a new leader how long
+ * A program's lease runs from such a confirmation (lib/format/program.h). Each voter tells a new leader how long
  * ago it last gave one, and any two majorities share a voter. So the new leader can count from about
  * the time when the old one died, however long the election took.
  *

@@ -7,8 +7,8 @@
 #include <strings.h>
 #include <unistd.h>
 
-#include "core/clock.h"
-#include "core/error.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/members/peers.h"

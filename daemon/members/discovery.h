@@ -12,8 +12,8 @@
 
 #include <stdint.h>
 
-#include "core/address.h"
-#include "core/nodefile.h"
+#include "lib/wire/address.h"
+#include "lib/directory/nodefile.h"
 #include "daemon/raft/transport.h"
 
 #define DISCOVERY_ADDRESSES_MAX (2 * MEMBERS_MAX) /* IPv4 and IPv6 */

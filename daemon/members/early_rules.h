@@ -5,7 +5,7 @@
 
 #include <raft.h>
 
-#include "core/position.h"
+#include "lib/base/position.h"
 
 /* Are the leader and this follower a majority of the voters? Only the leader can tell, because
  * the follower may not have the newest configuration. */

@@ -7,10 +7,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/address.h"
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/nodefile.h"
+#include "lib/wire/address.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/directory/nodefile.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/link.h"
 #include "daemon/base/log.h"

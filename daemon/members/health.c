@@ -4,7 +4,7 @@
 
 #include <stdio.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/members/encryption.h"
 #include "daemon/members/handover.h"

@@ -1,7 +1,7 @@
 /* Which members are sick, and why. A machine that half fails still answers, so being connected
  * proves little.
  *
- * Each node tells the others what only it can see (HEALTH in core/wire.h): its disk, its
+ * Each node tells the others what only it can see (HEALTH in lib/wire/wire.h): its disk, its
  * certificate, the members that it has a link to, and a client that holds others up. The leader
  * adds the followers that do not store what it sends. So all nodes come to the same verdict.
  *

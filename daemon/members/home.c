@@ -7,9 +7,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/nodefile.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/directory/nodefile.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/journal/journal.h"

@@ -2,13 +2,13 @@
  * what this node acknowledges is on no disk that it will find again: then it ends, with one line
  * that says why.
  *
- * It also keeps core/home_record.h up to date. */
+ * It also keeps lib/directory/home_record.h up to date. */
 #ifndef FLOTILLA_HOME_H
 #define FLOTILLA_HOME_H
 
 #include <uv.h>
 
-#include "core/home_record.h"
+#include "lib/directory/home_record.h"
 
 struct node;
 

@@ -12,11 +12,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/clock.h"
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/home_record.h"
-#include "core/nodefile.h"
+#include "lib/base/clock.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/directory/home_record.h"
+#include "lib/directory/nodefile.h"
 #include "daemon/base/manual.h"
 #include "daemon/base/node.h"
 #include "daemon/base/private_files.h"

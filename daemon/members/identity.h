@@ -1,10 +1,10 @@
 /* The node's directory: who owns it, and whether it is the one that the others
  * remember.
  *
- *   flotilla.id    who it is (core/nodefile.h): the identity is a random number
+ *   flotilla.id    who it is (lib/directory/nodefile.h): the identity is a random number
  *                  made once. Also marks the directory for the extension.
  *   flotilla.lock  locked by the daemon that uses the directory
- *   peers          whom it knows (core/nodefile.h, daemon/members/members.h)
+ *   peers          whom it knows (lib/directory/nodefile.h, daemon/members/members.h)
  *
  * A voter that comes back with another identity was wiped: it has forgotten
  * what it acknowledged and must not be counted (raft dissertation, section

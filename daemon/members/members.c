@@ -6,9 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/address.h"
-#include "core/dirfile.h"
-#include "core/error.h"
+#include "lib/wire/address.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
 #include "daemon/base/fair.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"

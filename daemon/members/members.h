@@ -6,7 +6,7 @@
  *   settings     its address (--members), until the log says more
  *   first sight  its identity, only while this node is new to the cluster and
  *                does not lead it
- *   the log      MEMBER records (core/entry.h), which a leader writes
+ *   the log      MEMBER records (lib/format/entry.h), which a leader writes
  *
  * An identity is a random number made once with a directory. A node that comes
  * back with another one was wiped: it has forgotten what it acknowledged and
@@ -19,7 +19,7 @@
  * whom it believed are in the log (leader.c). So what was acknowledged was counted
  * with members that every later leader knows.
  *
- * What is known is kept in the file "peers" (core/nodefile.h), written in the
+ * What is known is kept in the file "peers" (lib/directory/nodefile.h), written in the
  * background. Of MEMBERS_KNOWN_MAX numbers the oldest removed ones make room.
  *
  * A line of the file that cannot be read is skipped. Who was in it is believed at first
@@ -34,8 +34,8 @@
 #include <stdint.h>
 #include <string.h>
 
-#include "core/entry.h"
-#include "core/nodefile.h"
+#include "lib/format/entry.h"
+#include "lib/directory/nodefile.h"
 
 struct hello;
 struct node;
@@ -47,7 +47,7 @@ struct known_member
     char reached[MEMBER_ADDRESS_MAX + 1]; /* where it answered last; "": nowhere yet */
     char former[MEMBER_ADDRESS_MAX + 1];  /* `reached`, if the log has named another address since */
     char claimed[MEMBER_ADDRESS_MAX + 1]; /* where it last said that it is: discovery.h */
-    char ip[PEER_IP_MAX + 1];             /* for guests: core/nodefile.h */
+    char ip[PEER_IP_MAX + 1];             /* for guests: lib/directory/nodefile.h */
     uint64_t index;           /* of its record in raft's log; 0: none yet */
     uint64_t refused;  /* the last wrong identity that was logged, 0: none */
     uint64_t quiet_until; /* uv_now(): no other one is logged before */

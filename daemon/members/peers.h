@@ -15,7 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/position.h"
+#include "lib/base/position.h"
 #include "daemon/base/link.h"
 #include "daemon/base/settings.h"
 #include "daemon/status/health_rules.h"
@@ -61,7 +61,7 @@ struct id_list
     uint8_t ids[PEERS_MAX][4]; /* as in a message */
 };
 
-/* HEALTH in core/wire.h. */
+/* HEALTH in lib/wire/wire.h. */
 struct health_report
 {
     bool is_known;

@@ -1,5 +1,5 @@
 /* A proposal: records on their way to whichever node leads, until they are decided. It drives a
- * commit (core/commit_rules.h) from READY to DECIDED, across changes of leader, and gives up at
+ * commit (lib/replica/commit_rules.h) from READY to DECIDED, across changes of leader, and gives up at
  * its deadline with FLO_NOLEADER.
  *
  * Of a long transaction only some records are under way at once, so that memory and
@@ -16,8 +16,8 @@
 #include <stdint.h>
 #include <uv.h>
 
-#include "core/buf.h"
-#include "core/commit_rules.h"
+#include "lib/base/buf.h"
+#include "lib/replica/commit_rules.h"
 #include "daemon/members/peers.h"
 
 struct node;

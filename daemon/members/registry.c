@@ -8,8 +8,8 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "core/dirfile.h"
-#include "core/error.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"

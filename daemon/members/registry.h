@@ -1,4 +1,4 @@
-/* The registry: what Raft's log says about access, as keys with values (core/registry_table.h).
+/* The registry: what Raft's log says about access, as keys with values (lib/format/registry_table.h).
  *
  *   the log --> table --once it is replayed--> registry_find
  *                                       '----> REGISTRY_FILE, which answers after a start until then
@@ -10,7 +10,7 @@
 #ifndef FLOTILLA_REGISTRY_H
 #define FLOTILLA_REGISTRY_H
 
-#include "core/registry_table.h"
+#include "lib/format/registry_table.h"
 #include "daemon/base/node.h"
 #include "daemon/raft/raft_guard.h"
 

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/link.h"
 #include "daemon/base/log.h"

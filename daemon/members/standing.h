@@ -2,7 +2,7 @@
 #ifndef FLOTILLA_STANDING_H
 #define FLOTILLA_STANDING_H
 
-#include "core/handshake.h"
+#include "lib/wire/handshake.h"
 #include "daemon/base/node.h"
 
 #define STANDING_OF_COPY                                                                                      \

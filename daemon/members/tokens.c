@@ -8,7 +8,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/credentials.h"
 #include "daemon/members/registry.h"
 #include "daemon/members/removal.h"

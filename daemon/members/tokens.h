@@ -12,7 +12,7 @@
 #ifndef FLOTILLA_TOKENS_H
 #define FLOTILLA_TOKENS_H
 
-#include "core/registry_table.h"
+#include "lib/format/registry_table.h"
 #include "lib/trust/invitation.h"
 #include "lib/trust/token.h"
 

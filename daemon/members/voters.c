@@ -1,7 +1,7 @@
 /* Who votes, and who of them is there; see voters.h. */
 #include "daemon/members/voters.h"
 
-#include "core/entry.h"
+#include "lib/format/entry.h"
 #include "daemon/base/node.h"
 #include "daemon/members/peers.h"
 

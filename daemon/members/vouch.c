@@ -1,7 +1,7 @@
 /* See vouch.h. */
 #include "daemon/members/vouch.h"
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/node.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"

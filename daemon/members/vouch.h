@@ -13,7 +13,7 @@
 
 #include <stdint.h>
 
-#include "core/handshake.h"
+#include "lib/wire/handshake.h"
 
 struct node;
 struct wire_msg;

@@ -16,8 +16,8 @@
  * format 2 in metadata1 is the door that is closed behind the old files: releases that do
  * not know of the journal end with "bad format version 2" instead of beginning anew.
  *
- * This is the only migration. Other old data is read in place: entries (core/entry.h), manifests and
- * fsm_covers (daemon/fsm.h), -pos files (core/posfile.h), fences (core/fence.h), tracks and groups
+ * This is the only migration. Other old data is read in place: entries (lib/format/entry.h), manifests and
+ * fsm_covers (daemon/fsm.h), -pos files (lib/format/posfile.h), fences (lib/replica/fence.h), tracks and groups
  * (daemon/history/), archives (lib/archive/), cursors (daemon/changes/event.c) and certificates (trust/). */
 #ifndef FLOTILLA_FORMAT1_H
 #define FLOTILLA_FORMAT1_H

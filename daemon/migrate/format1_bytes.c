@@ -1,7 +1,7 @@
 /* The bytes of data format 1; see format1.h. */
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/journal/configuration.h"
 #include "daemon/migrate/format1_impl.h"
 

@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/wire.h"
+#include "lib/base/error.h"
+#include "lib/wire/wire.h"
 
 static unsigned place_of(const struct endings *e, const char *name, uint32_t node)
 {

@@ -5,8 +5,8 @@
 #ifndef FLOTILLA_ENDINGS_H
 #define FLOTILLA_ENDINGS_H
 
-#include "core/buf.h"
-#include "core/program.h"
+#include "lib/base/buf.h"
+#include "lib/format/program.h"
 
 #define ENDINGS_MAX 1024
 
@@ -31,7 +31,7 @@ uint32_t endings_repeated(const struct endings *e, const char *name, uint32_t no
 void endings_set(struct endings *e, const char *name, uint32_t node, uint32_t times);
 void endings_clear(struct endings *e, const char *name);
 
-/* The list of an ENDINGS message (core/wire.h). False: no memory; the list has ended or is damaged. */
+/* The list of an ENDINGS message (lib/wire/wire.h). False: no memory; the list has ended or is damaged. */
 bool endings_encode(const struct endings *e, struct buf *out);
 bool endings_decode_next(struct cursor *c, struct ending_count *out);
 

@@ -4,7 +4,7 @@
 #include <assert.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 /* ---- Leases -------------------------------------------------------------------------------- */
 

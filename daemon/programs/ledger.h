@@ -1,4 +1,4 @@
-/* The rules of programs' leases (core/program.h): who gets one, and when it ends.
+/* The rules of programs' leases (lib/format/program.h): who gets one, and when it ends.
  *
  *               a record                     the holder gives it back,         a record
  *     none ------------------> held ------- or is silent for too long ------> ending ------> none
@@ -17,7 +17,7 @@
 #ifndef FLOTILLA_LEDGER_H
 #define FLOTILLA_LEDGER_H
 
-#include "core/program.h"
+#include "lib/format/program.h"
 #include "daemon/programs/endings.h"
 
 #define LEDGER_LEASES 256

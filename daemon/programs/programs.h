@@ -1,4 +1,4 @@
-/* The programs that run on one node at a time (core/program.h), as the rest of the daemon sees them.
+/* The programs that run on one node at a time (lib/format/program.h), as the rest of the daemon sees them.
  *
  *   ledger.c        the rules
  *   endings.c       how often programs have ended

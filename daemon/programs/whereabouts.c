@@ -5,7 +5,7 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/node.h"
 #include "daemon/members/peers.h"
 

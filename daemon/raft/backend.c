@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <sys/random.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/raft/fatal.h"
 
 /* ---- Ticks ----------------------------------------------------------------------------- */

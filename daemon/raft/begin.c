@@ -13,9 +13,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/fileio.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/base/fileio.h"
 #include "daemon/journal/configuration.h"
 
 static int fail(struct journal *j, int rc, const char *why)

@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 static int wrap(void *state, const uv_buf_t *bufs, unsigned n, struct buf *out)
 {

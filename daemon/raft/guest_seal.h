@@ -1,9 +1,9 @@
 /* What seals a channel to a guest: the key that this node's secret gives the guest's directory
- * (core/secure.h). */
+ * (lib/wire/secure.h). */
 #ifndef FLOTILLA_GUEST_SEAL_H
 #define FLOTILLA_GUEST_SEAL_H
 
-#include "core/secure.h"
+#include "lib/wire/secure.h"
 #include "daemon/base/channel.h"
 #include "lib/trust/secret.h"
 

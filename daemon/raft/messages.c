@@ -4,7 +4,7 @@
 #include <assert.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/journal/configuration.h"
 
 enum { DISRUPT_LEADER = 1, PRE_VOTE = 2 };

@@ -27,7 +27,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "core/buf.h"
+#include "lib/base/buf.h"
 
 #define MESSAGE_START 16
 #define MESSAGE_HEAD_MAX (1u << 20)

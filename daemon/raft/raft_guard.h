@@ -29,7 +29,7 @@
 #include <stdint.h>
 #include <uv.h>
 
-#include "core/position.h"
+#include "lib/base/position.h"
 #include "daemon/raft/lineage.h"
 
 #define GUARD_PEERS_MAX 16

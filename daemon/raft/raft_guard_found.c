@@ -2,7 +2,7 @@
  * to a member without a log. Each founder has the same one. */
 #include "daemon/raft/raft_guard_impl.h"
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/journal/configuration.h"
 
 int raft_guard_found(struct raft_guard *g, const struct raft_configuration *first)

@@ -26,7 +26,7 @@
 #include <assert.h>
 #include <time.h>
 
-#include "core/clock.h"
+#include "lib/base/clock.h"
 
 #define ANY_TERM (UINT64_C(1) << 62) /* and above */
 

@@ -8,7 +8,7 @@
  * only once that is committed, for which it is not needed.
  *
  * Tests: the simulation's scripts unheard-promotion* and demotion-known-to-one. */
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/journal/configuration.h"
 #include "daemon/raft/raft_guard_impl.h"
 

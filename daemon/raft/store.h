@@ -13,7 +13,7 @@
 
 #include <uv.h>
 
-#include "core/position.h"
+#include "lib/base/position.h"
 #include "daemon/base/worker.h"
 #include "daemon/journal/journal.h"
 #include "daemon/raft/aio.h"

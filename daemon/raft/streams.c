@@ -10,8 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/handshake.h"
+#include "lib/base/error.h"
+#include "lib/wire/handshake.h"
 #include "daemon/raft/fatal.h"
 #include "daemon/raft/messages.h"
 #include "daemon/raft/streams_impl.h"

@@ -11,7 +11,7 @@
 
 #include <gnutls/x509.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define RECORD_BYTES 16384
 #define EARLY_MAX 4096 /* a hello, or an answer */

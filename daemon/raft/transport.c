@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define HANDSHAKE_MS 5000
 #define BACKLOG 128

@@ -22,9 +22,9 @@
 #include <stdint.h>
 #include <uv.h>
 
-#include "core/address.h"
-#include "core/handshake.h"
-#include "core/wire.h"
+#include "lib/wire/address.h"
+#include "lib/wire/handshake.h"
+#include "lib/wire/wire.h"
 #include "daemon/base/channel.h"
 #include "lib/trust/signature.h"
 
@@ -70,7 +70,7 @@ struct transport_hooks
     bool (*has_met)(void *data, uint32_t id);
     /* Are both this node and that one at different addresses than the log says? May be NULL. */
     bool (*are_relocated)(void *data, uint32_t id);
-    /* A peer link came in, which speaks that version of core/wire.h. The channel
+    /* A peer link came in, which speaks that version of lib/wire/wire.h. The channel
      * is now the callee's. */
     void (*peer_accepted)(void *data, uint32_t id, struct channel *channel,
                           uint16_t version);

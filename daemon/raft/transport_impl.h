@@ -8,7 +8,7 @@
  *   transport_names.c    the addresses of names
  *   transport_notes.c    what is remembered about others
  *   tls.c, guest_seal.c  what encrypts them
- *   core/handshake.c     the bytes
+ *   lib/wire/handshake.c     the bytes
  *
  * Ownership: a conn owns its channel until it is handed over. It is freed
  * when its handles are closed (refs == 0);
@@ -19,8 +19,8 @@
 
 #include <netdb.h>
 
-#include "core/handshake.h"
-#include "core/secure.h"
+#include "lib/wire/handshake.h"
+#include "lib/wire/secure.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/fair.h"
 #include "daemon/base/settings.h"

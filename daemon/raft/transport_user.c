@@ -2,7 +2,7 @@
  * transport_accept.c judges. */
 #include "daemon/raft/transport_impl.h"
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/owner_of.h"
 #include "daemon/base/user.h"
 

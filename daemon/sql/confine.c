@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/sql_token.h"
+#include "lib/base/sql_token.h"
 
 /* All tables of ext/vtab.c; test_tokens.py fails if one is missing. flotilla_changes reads only the
  * caller's own database. */

@@ -12,9 +12,9 @@
 #include <strings.h>
 #include <sys/stat.h>
 
-#include "core/dirfile.h"
-#include "core/moment.h"
-#include "core/sql_token.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/moment.h"
+#include "lib/base/sql_token.h"
 #include "daemon/sql/confine.h"
 #include "daemon/sql/limits.h"
 #include "daemon/sql/past.h"

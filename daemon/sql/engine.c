@@ -6,9 +6,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/client.h"
-#include "core/error.h"
-#include "core/sql_token.h"
+#include "lib/wire/client.h"
+#include "lib/base/error.h"
+#include "lib/base/sql_token.h"
 #include "daemon/sql/pragmas.h"
 
 #define LOOK_EVERY 1000      /* instructions of SQLite's machine */

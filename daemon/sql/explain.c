@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/sql/limits.h"
 #include "daemon/sql/pragmas.h"
 #include "lib/dialect/dialect.h"

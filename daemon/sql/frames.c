@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define FLAG_AGAIN 1u
 #define FLAG_HAS_KEY 2u

@@ -46,9 +46,9 @@
 
 #include <stdint.h>
 
-#include "core/buf.h"
-#include "core/read_page.h"
-#include "core/wire.h"
+#include "lib/base/buf.h"
+#include "lib/directory/read_page.h"
+#include "lib/wire/wire.h"
 
 #define SQL_FRAME_MAX (8u << 20)
 #define SQL_FRAME_HEADER 4

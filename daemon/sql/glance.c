@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/sql_token.h"
+#include "lib/base/sql_token.h"
 
 #define LOOK_BYTES 512 /* at the beginning of a body, for its first statement */
 #define SQL_BYTES 4096 /* of that statement, with the comments before it */

@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/sql_token.h"
+#include "lib/base/error.h"
+#include "lib/base/sql_token.h"
 #include "daemon/sql/engine.h"
 
 #define FIRST_LINE 96 /* of a cursor: it has the baton, which is known last */

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define NAMED(code) {code, #code}
 

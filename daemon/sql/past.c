@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/dirfile.h"
-#include "core/error.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
 #include "daemon/sql/limits.h"
 #include "daemon/sql/worker.h"
 #include "lib/history/versions.h"

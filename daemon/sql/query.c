@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/sql/engine.h"
 #include "daemon/sql/result.h"
 #include "daemon/sql/script.h"

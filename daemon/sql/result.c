@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/sql/value.h"
 
 #define PART_BYTES (512u << 10) /* JSON makes at most six bytes of each */

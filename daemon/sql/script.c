@@ -3,8 +3,8 @@
 
 #include <string.h>
 
-#include "core/error.h"
-#include "core/sql_token.h"
+#include "lib/base/error.h"
+#include "lib/base/sql_token.h"
 #include "daemon/sql/adopt.h"
 #include "daemon/sql/engine.h"
 #include "daemon/sql/hrana.h"

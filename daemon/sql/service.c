@@ -11,7 +11,7 @@
 #include <string.h>
 #include <sys/random.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/sql/slot.h"
 
 #define TICK_MS 20

@@ -16,7 +16,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "core/clock.h"
+#include "lib/base/clock.h"
 #include "daemon/sql/guard.h"
 #include "daemon/sql/frames.h"
 

@@ -13,7 +13,7 @@
 #include <jansson.h>
 #include <sqlite3.h>
 
-#include "core/buf.h"
+#include "lib/base/buf.h"
 
 /* Append column i of the row that st is at. FLO_TOOBIG, FLO_NOMEM. */
 int sql_value_put(struct buf *out, sqlite3_stmt *st, int i);

@@ -6,7 +6,7 @@
  *
  * How it ends: at the end of the stream, which is how the daemon stops it and
  * how the daemon's own death looks; and by SIGKILL when the thread that started
- * it is gone (core/child.h). */
+ * it is gone (lib/base/child.h). */
 #include "daemon/sql/worker.h"
 
 #include <libgen.h>
@@ -16,8 +16,8 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "core/child.h"
-#include "core/dirfile.h"
+#include "lib/base/child.h"
+#include "lib/base/dirfile.h"
 #include "daemon/base/log.h"
 #include "daemon/base/owner.h"
 #include "daemon/sql/limits.h"

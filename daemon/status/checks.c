@@ -7,7 +7,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/status/notices.h"
 #include "daemon/status/sickness.h"
 

@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "core/handshake.h"
+#include "lib/wire/handshake.h"
 
 static const struct
 {

@@ -2,7 +2,7 @@
 #ifndef FLOTILLA_REPLICA_VERDICT_H
 #define FLOTILLA_REPLICA_VERDICT_H
 
-#include "core/wire.h"
+#include "lib/wire/wire.h"
 #include "daemon/status/replica_state.h"
 
 #define PASSING_MS 10000 /* how long any passing state counts as healthy */

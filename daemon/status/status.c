@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/moment.h"
+#include "lib/base/moment.h"
 
 #define ARCHIVE_LATE_US (60 * SECOND_US)
 

@@ -5,11 +5,11 @@
 
 #include <stdint.h>
 
-#include "core/address.h"
-#include "core/local_files.h"
-#include "core/position.h"
-#include "core/program.h"
-#include "core/wire.h"
+#include "lib/wire/address.h"
+#include "lib/directory/local_files.h"
+#include "lib/base/position.h"
+#include "lib/format/program.h"
+#include "lib/wire/wire.h"
 #include "daemon/status/node_verdict.h"
 #include "daemon/status/replica_verdict.h"
 

@@ -11,8 +11,8 @@
 #include <sys/stat.h>
 #include <time.h>
 
-#include "core/clock.h"
-#include "core/process_state.h"
+#include "lib/base/clock.h"
+#include "lib/base/process_state.h"
 
 #define SHARE 20      /* one in so many is work */
 #define THREADS_MAX 64 /* looked at, so that the event loop goes on */

@@ -17,7 +17,7 @@
 #include <assert.h>
 #include <string.h>
 
-#include "core/wal.h"
+#include "lib/format/wal.h"
 #include "daemon/leader/leader.h"
 #include "daemon/writers/lease_impl.h"
 

@@ -8,7 +8,7 @@
 
 #include <stdint.h>
 
-#include "core/wire.h"
+#include "lib/wire/wire.h"
 #include "daemon/base/holder.h"
 #include "daemon/writers/gather.h"
 

@@ -7,9 +7,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/buf.h"
-#include "core/error.h"
-#include "core/fileio.h"
+#include "lib/base/buf.h"
+#include "lib/base/error.h"
+#include "lib/base/fileio.h"
 
 #define INTRO "age-encryption.org/v1\n"
 #define NOTE "-> flotilla"

@@ -6,8 +6,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "core/error.h"
-#include "core/textfile.h"
+#include "lib/base/error.h"
+#include "lib/base/textfile.h"
 #include "lib/history/io.h"
 
 #define PUBLIC "age"

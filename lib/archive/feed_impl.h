@@ -4,7 +4,7 @@
 #define FLOTILLA_ARCHIVE_FEED_IMPL_H
 
 #include "lib/archive/feed.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/history/rewind.h"
 
 #define FEED_DONE (-1) /* a step's result: there is nothing more to do in this turn */

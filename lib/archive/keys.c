@@ -8,8 +8,8 @@
 
 #include "lib/archive/environment.h"
 #include "lib/archive/store.h"
-#include "core/error.h"
-#include "core/textfile.h"
+#include "lib/base/error.h"
+#include "lib/base/textfile.h"
 #include "lib/history/io.h"
 
 #define MALFORMED " is too long, or has a space or an unusual character: correct it"

@@ -12,8 +12,8 @@
 #include <unistd.h>
 
 #include "lib/archive/store.h"
-#include "core/clock.h"
-#include "core/error.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
 #include "lib/history/io.h"
 
 #define NAME "archive_keys_command"

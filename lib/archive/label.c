@@ -7,7 +7,7 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/history/era.h"
 
 #define HASH_BYTES 18 /* with its blank and its newline */

@@ -1,4 +1,4 @@
-/* A line's label: whose database it has, and which life of that name (core/life.h). It is the
+/* A line's label: whose database it has, and which life of that name (lib/base/life.h). It is the
  * file `name`, which has the database's name and then a *record*: one line with a JSON object, a blank
  * and the object's XXH3-64. ffbe68a wrote only the name.
  *
@@ -10,7 +10,7 @@
 #include <stdio.h>
 
 #include "lib/archive/line.h"
-#include "core/life.h"
+#include "lib/base/life.h"
 
 #define RECORD_MAX 8192
 #define JUMPS_MAX 48

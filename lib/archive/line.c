@@ -12,8 +12,8 @@
 #include <xxhash.h>
 
 #include "lib/archive/age.h"
-#include "core/clock.h"
-#include "core/error.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
 
 #define FILES_MAX (32u << 20) /* of a level */
 #define FOLDER_MAX 240          /* with its number, it fits any file system */

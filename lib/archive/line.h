@@ -26,7 +26,7 @@
 #define FLOTILLA_ARCHIVE_LINE_H
 
 #include "lib/archive/store.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/history/ltx.h"
 #include "lib/history/track.h"
 

@@ -2,7 +2,7 @@
  *
  *   flotilla-archiver DIRECTORY URL KEYS-FILE KEYS-COMMAND RECIPIENTS CLUSTER-NAME NUMBER… TERMS    see enum argument
  *
- * Its standard input is a socket, on which both say lines. UPTIME is that of core/clock.h.
+ * Its standard input is a socket, on which both say lines. UPTIME is that of lib/base/clock.h.
  *
  *   flotillad   LIVE RECORDED LIFE TXID CHECKSUM NAME     a database's struct feed_goal
  *               /UPTIME AGING ALL OLD   a mark: the goals have all that was committed before. AGING is
@@ -47,8 +47,8 @@
 
 #include "lib/archive/probe.h"
 #include "lib/archive/tasks.h"
-#include "core/child.h"
-#include "core/clock.h"
+#include "lib/base/child.h"
+#include "lib/base/clock.h"
 
 #define NICE 10
 

@@ -9,8 +9,8 @@
 #include <unistd.h>
 
 #include "lib/archive/roster.h"
-#include "core/clock.h"
-#include "core/error.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
 
 #define REPLACE_TRIES 3
 #define REPLACE_PAUSE_MS 1100 /* some providers take one write to a name per second */

@@ -7,7 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 static char *why_of(const struct inventory *inv)
 {

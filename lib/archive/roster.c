@@ -7,7 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 static const struct store_key folder = {.line = ROSTER_FOLDER, .level = LEVEL_NONE};
 

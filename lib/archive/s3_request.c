@@ -14,8 +14,8 @@
 #include "lib/archive/s3_signature.h"
 #include "lib/archive/s3_verdict.h"
 #include "lib/archive/system_ca.h"
-#include "core/clock.h"
-#include "core/error.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
 #include "lib/history/io.h"
 
 #define CONNECT_S 10L

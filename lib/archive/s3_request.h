@@ -7,7 +7,7 @@
 #define FLOTILLA_ARCHIVE_S3_REQUEST_H
 
 #include "lib/archive/store.h"
-#include "core/buf.h"
+#include "lib/base/buf.h"
 
 #define S3_ENCODED_BYTES (3 * STORE_PATH_BYTES)
 #define S3_HEADER_BYTES 160

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "lib/archive/s3_answer.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/history/io.h"
 
 static bool begins_with(const char *text, const char *prefix)

@@ -22,7 +22,7 @@
 
 #include "lib/archive/age_keys.h"
 #include "lib/archive/url.h"
-#include "core/moment.h"
+#include "lib/base/moment.h"
 
 #define LEVEL_NONE (-1) /* a file in the line's own folder */
 #define STORE_NAME_BYTES 48

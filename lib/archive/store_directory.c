@@ -17,8 +17,8 @@
 #include <unistd.h>
 
 #include "lib/archive/store.h"
-#include "core/error.h"
-#include "core/write_throttle.h"
+#include "lib/base/error.h"
+#include "lib/base/write_throttle.h"
 #include "lib/history/io.h"
 
 #define PART ".part-"

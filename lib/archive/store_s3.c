@@ -8,7 +8,7 @@
 
 #include "lib/archive/s3_answer.h"
 #include "lib/archive/s3_request.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/history/io.h"
 
 #define PART_BYTES (32u << 20) /* a longer file goes in parts */

@@ -8,9 +8,9 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-#include "core/clock.h"
-#include "core/error.h"
-#include "core/plain_text.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
+#include "lib/base/plain_text.h"
 
 #define SENDERS 8
 #define KEEPERS 2

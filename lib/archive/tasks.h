@@ -13,7 +13,7 @@
 #include <pthread.h>
 
 #include "lib/archive/feed.h"
-#include "core/name_list.h"
+#include "lib/base/name_list.h"
 
 #define NEVER INT64_MAX
 #define TERMS_MAX 256

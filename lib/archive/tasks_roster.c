@@ -9,8 +9,8 @@
 #include "lib/archive/probe.h"
 #include "lib/archive/retrieve.h"
 #include "lib/archive/tasks.h"
-#include "core/clock.h"
-#include "core/error.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
 
 #define CHECKS_TO_A_LISTING 6
 #define RETRY_US SECOND_US

@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/history/io.h"
 
 enum {

@@ -3,7 +3,7 @@
 #ifndef FLOTILLA_BTREE_H
 #define FLOTILLA_BTREE_H
 
-#include "core/buf.h"
+#include "lib/base/buf.h"
 #include "lib/history/page_source.h"
 
 #define BTREE_DEPTH_MAX 20 /* as in SQLite */

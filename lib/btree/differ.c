@@ -9,7 +9,7 @@
 
 #include "lib/btree/rows.h"
 #include "lib/btree/schema.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/history/io.h"
 
 struct differ

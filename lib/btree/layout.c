@@ -8,8 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/sql_token.h"
+#include "lib/base/error.h"
+#include "lib/base/sql_token.h"
 #include "lib/history/io.h"
 
 enum { HIDDEN_VIRTUAL = 2, HIDDEN_STORED = 3 }; /* in PRAGMA table_xinfo */

@@ -9,7 +9,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/history/io.h"
 
 #define HEAP_BYTES_MAX (4u << 20)

@@ -9,7 +9,7 @@
 
 #include "lib/btree/key_file.h"
 #include "lib/btree/record.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define COMPARE(a, b) (((a) > (b)) - ((a) < (b)))
 #define CELL_BITS 16 /* of a place in the key file; the page number is above them */

@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "lib/btree/record.h"
-#include "core/error.h"
-#include "core/sql_token.h"
+#include "lib/base/error.h"
+#include "lib/base/sql_token.h"
 #include "lib/history/io.h"
 
 #define SCHEMA_MIB_MAX 128

@@ -7,8 +7,8 @@
 
 #include "lib/btree/record.h"
 #include "lib/btree/schema.h"
-#include "core/error.h"
-#include "core/wal.h"
+#include "lib/base/error.h"
+#include "lib/format/wal.h"
 
 enum { SURVEY_BYTES = 1 << 20, ROOT_COLUMN = 3, AT_AUTO_VACUUM = 52, MAP_ENTRY_BYTES = 5 };
 

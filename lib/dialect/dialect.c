@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/plain_text.h"
-#include "core/sql_token.h"
+#include "lib/base/plain_text.h"
+#include "lib/base/sql_token.h"
 #include "lib/dialect/term.h"
 
 #define MALFORMED "malformed database schema ("

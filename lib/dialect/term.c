@@ -5,7 +5,7 @@
 #include <sqlite3.h>
 #include <string.h>
 
-#include "core/sql_token.h"
+#include "lib/base/sql_token.h"
 
 struct term term_at(const char *sql, unsigned number)
 {

@@ -7,9 +7,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "core/replica.h"
-#include "core/wal.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
+#include "lib/format/wal.h"
 
 #define PAGE_MAX 65536
 #define AT_VERSIONS 18 /* in page 1: two bytes that say 1 for rollback mode, 2 for WAL mode */

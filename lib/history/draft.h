@@ -1,6 +1,6 @@
 /* A database that is being put together in a file, from a whole copy and what has changed since.
  *
- * It keeps the checksum of the pages that it has (core/position.h), and comes to a moment only if
+ * It keeps the checksum of the pages that it has (lib/base/position.h), and comes to a moment only if
  * that is the checksum which the database had then. After an error it is of no moment, and has to be
  * cleared.
  *
@@ -11,7 +11,7 @@
 
 #include <stdatomic.h>
 
-#include "core/entry.h"
+#include "lib/format/entry.h"
 #include "lib/history/ltx.h"
 
 struct draft

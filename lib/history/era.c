@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/history/io.h"
 
 #define STEP_MAX_US (INT64_MAX >> 10) /* centuries; sums of steps stay below it */

@@ -13,7 +13,7 @@
 
 #include <stddef.h>
 
-#include "core/moment.h"
+#include "lib/base/moment.h"
 
 #define STEP_UNKNOWN INT64_MIN
 #define STEP_MIN_US SECOND_US /* two readings of a clock that differ by less show no step */

@@ -3,7 +3,7 @@
 
 #include <unistd.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/history/segment.h"
 
 static bool is_wanted(const struct excerpt_query *q, const struct track_file *f)

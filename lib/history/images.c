@@ -6,8 +6,8 @@
 #include <unistd.h>
 #include <xxhash.h>
 
-#include "core/entry_impl.h"
-#include "core/error.h"
+#include "lib/format/entry_impl.h"
+#include "lib/base/error.h"
 
 #define PLACE sizeof(struct image_place)
 

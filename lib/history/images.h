@@ -1,4 +1,4 @@
-/* A list of page images (core/entry.h) in a track's segments and parcels: where each one is, and a
+/* A list of page images (lib/format/entry.h) in a track's segments and parcels: where each one is, and a
  * hash by which it is verified when it is read. They are numbered from 1.
  *
  * A long list spills into a temporary file, and only a few of the track's files are open at a time.

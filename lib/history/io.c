@@ -11,8 +11,8 @@
 #include <sys/sendfile.h>
 #include <unistd.h>
 
-#include "core/db_name.h"
-#include "core/error.h"
+#include "lib/base/db_name.h"
+#include "lib/base/error.h"
 
 #define READ_AHEAD (128u << 10)
 

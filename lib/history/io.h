@@ -6,9 +6,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "core/buf.h"
-#include "core/fileio.h"
-#include "core/moment.h"
+#include "lib/base/buf.h"
+#include "lib/base/fileio.h"
+#include "lib/base/moment.h"
 
 #define INPUT_LOOK_MAX (8u << 20) /* that can be looked at at once */
 

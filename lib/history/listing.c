@@ -3,8 +3,8 @@
 
 #include <sys/stat.h>
 
-#include "core/clock.h"
-#include "core/error.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
 #include "lib/history/io.h"
 
 /* A folder can change twice within one tick of its file system's clock. */

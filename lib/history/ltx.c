@@ -9,9 +9,9 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "core/error.h"
-#include "core/replica.h"
-#include "core/wal.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
+#include "lib/format/wal.h"
 
 #define FLAG_NO_CHECKSUMS 2
 #define PAGE_FLAG_BLOCK 1

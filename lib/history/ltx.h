@@ -13,7 +13,7 @@
  *             top bit set
  *
  * `node` is the writer's to choose. Here it has the checksum of the database after the last
- * transaction (core/position.h). A file whose first txid is 1 has all pages but the lock page: it is
+ * transaction (lib/base/position.h). A file whose first txid is 1 has all pages but the lock page: it is
  * a whole copy. The time is rounded up; `WAL offset`, which readers do not use, says by how many
  * microseconds.
  *
@@ -21,8 +21,8 @@
 #ifndef FLOTILLA_LTX_H
 #define FLOTILLA_LTX_H
 
-#include "core/moment.h"
-#include "core/write_throttle.h"
+#include "lib/base/moment.h"
+#include "lib/base/write_throttle.h"
 #include "lib/history/io.h"
 
 #define LTX_HEADER 100

@@ -1,7 +1,7 @@
 /* Which moments a track has, and its transactions around one of them; see rewind.h. */
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/history/rewind.h"
 
 #define READ_BYTES (64u << 20) /* of the newest segments; of older ones, only some are read */

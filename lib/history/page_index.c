@@ -6,9 +6,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "core/replica.h"
-#include "core/wal.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
+#include "lib/format/wal.h"
 
 #define CACHE_BYTES (2u << 20)
 #define PAGE_BYTES_MIN 512

@@ -6,7 +6,7 @@
 #include <pthread.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define VFS_NAME "flotilla-pages"
 #define AT_VERSIONS 18 /* in page 1: two bytes that say 1 for rollback mode, 2 for WAL mode */

@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/history/segment.h"
 
 /* Moves *at over the transactions up to that index. True: a later entry follows, so none of them is missing. */

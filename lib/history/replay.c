@@ -6,8 +6,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "core/parcel.h"
+#include "lib/base/error.h"
+#include "lib/format/parcel.h"
 
 #define RECORDS_MAX (1u << 30) /* a transaction has no more in raft's log */
 

@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 /* ---- Building ------------------------------------------------------------------------------ */
 

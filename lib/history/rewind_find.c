@@ -2,7 +2,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/history/era.h"
 #include "lib/history/rewind.h"
 

@@ -7,7 +7,7 @@
 #include <unistd.h>
 #include <xxhash.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define MAGIC 0x31484c46u /* "FLH1" */
 #define SUMMED (SEGMENT_HEADER - 8)

@@ -1,4 +1,4 @@
-/* A segment: some entries of raft's log (core/entry.h) that are about one database, as they came.
+/* A segment: some entries of raft's log (lib/format/entry.h) that are about one database, as they came.
  * Numbers are little-endian.
  *
  *   header    "FLH1", u32 0, u64 txid, u64 checksum: where the database is before the first entry;
@@ -10,7 +10,7 @@
 #ifndef FLOTILLA_SEGMENT_H
 #define FLOTILLA_SEGMENT_H
 
-#include "core/entry.h"
+#include "lib/format/entry.h"
 #include "lib/history/io.h"
 
 #define SEGMENT_HEADER 48

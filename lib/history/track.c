@@ -11,8 +11,8 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "core/buf.h"
-#include "core/error.h"
+#include "lib/base/buf.h"
+#include "lib/base/error.h"
 #include "lib/history/segment.h"
 
 #define ESCAPED "/%~" /* an archive numbers its lines with a tilde */

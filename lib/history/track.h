@@ -9,7 +9,7 @@
  *   ltx      a whole copy (ltx.h) at txid NUMBER, which is reached in segment SERIAL or after it
  *   hashes   of the pages of the copy with the same name (copy.h); ffbe68a ignores it
  *   digest   of the segment with the same name (digest.h); ffbe68a ignores it
- *   parcel   a link to the parcel (core/parcel.h) with the commit id NUMBER, which that segment names
+ *   parcel   a link to the parcel (lib/format/parcel.h) with the commit id NUMBER, which that segment names
  *
  * and six kinds of *notes*, empty files about segment SERIAL that ffbe68a ignores:
  *
@@ -35,8 +35,8 @@
 #ifndef FLOTILLA_TRACK_H
 #define FLOTILLA_TRACK_H
 
-#include "core/db_name.h"
-#include "core/moment.h"
+#include "lib/base/db_name.h"
+#include "lib/base/moment.h"
 
 #define TRACKS_DIRECTORY HISTORY_DIRECTORY "/databases"
 #define TRACK_PATH_BYTES 1400

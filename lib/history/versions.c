@@ -9,8 +9,8 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "core/clock.h"
-#include "core/error.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
 #include "lib/history/digest.h"
 #include "lib/history/listing.h"
 #include "lib/history/rewind.h"

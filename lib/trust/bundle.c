@@ -16,9 +16,9 @@
 #include <gnutls/x509.h>
 #include <sodium.h>
 
-#include "core/error.h"
-#include "core/fileio.h"
-#include "core/moment.h"
+#include "lib/base/error.h"
+#include "lib/base/fileio.h"
+#include "lib/base/moment.h"
 #include "lib/trust/pem.h"
 
 /* ---- What the certificate says ------------------------------------------------------- */

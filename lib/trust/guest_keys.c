@@ -13,15 +13,15 @@
 
 #include <sodium.h>
 
-#include "core/db_place.h"
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/fileio.h"
-#include "core/nodefile.h"
-#include "core/perms.h"
-#include "core/posfile.h"
-#include "core/secure.h"
-#include "core/wire.h"
+#include "lib/directory/db_place.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/base/fileio.h"
+#include "lib/directory/nodefile.h"
+#include "lib/base/perms.h"
+#include "lib/format/posfile.h"
+#include "lib/wire/secure.h"
+#include "lib/wire/wire.h"
 
 #define TEXT_BYTES (2 * SECRET_BYTES + 1)
 #define ANY_GROUP ((gid_t)-1)

@@ -1,5 +1,5 @@
 /* The keys in a node's directory with which its applications write through other nodes while its
- * daemon is away (core/secure.h). A key is readable only by users who may write all that it opens:
+ * daemon is away (lib/wire/secure.h). A key is readable only by users who may write all that it opens:
  *
  *   guest.key      opens every database. The directory's group may read it as long as it may write
  *                  every database.
@@ -13,7 +13,7 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
-#include "core/db_name.h"
+#include "lib/base/db_name.h"
 #include "lib/trust/secret.h"
 
 /* May the group of the node's files read and write that database? */

@@ -9,8 +9,8 @@
 #include <gnutls/crypto.h>
 #include <sodium.h>
 
-#include "core/buf.h"
-#include "core/error.h"
+#include "lib/base/buf.h"
+#include "lib/base/error.h"
 #include "lib/trust/bundle.h"
 #include "lib/trust/pem.h"
 

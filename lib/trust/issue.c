@@ -12,7 +12,7 @@
 #include <gnutls/x509.h>
 #include <sodium.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/trust/bundle.h"
 #include "lib/trust/pem.h"
 

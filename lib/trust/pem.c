@@ -7,7 +7,7 @@
 
 #include <sodium.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 gnutls_datum_t pem_next(const char **at, const char *label)
 {

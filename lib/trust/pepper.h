@@ -8,7 +8,7 @@
 #ifndef FLOTILLA_PEPPER_H
 #define FLOTILLA_PEPPER_H
 
-#include "core/registry_table.h"
+#include "lib/format/registry_table.h"
 #include "lib/trust/secret.h"
 
 #define PEPPER_KEY "pepper"

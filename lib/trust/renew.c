@@ -9,7 +9,7 @@
 #include <gnutls/x509.h>
 #include <sodium.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/trust/issue.h"
 #include "lib/trust/pem.h"
 #include "lib/trust/token.h"

@@ -1,12 +1,12 @@
 /* The databases that a token is limited to: a list of patterns, each ended by a line feed. A pattern
- * is "=" and a database's name (core/db_name.h), or "*" and the text that labels must begin with.
+ * is "=" and a database's name (lib/base/db_name.h), or "*" and the text that labels must begin with.
  *
  * There are no other wildcards, so a customer's name in a pattern needs no quoting, and each pattern
  * is a range of the sorted catalog. */
 #ifndef FLOTILLA_SCOPE_H
 #define FLOTILLA_SCOPE_H
 
-#include "core/db_name.h"
+#include "lib/base/db_name.h"
 
 #define SCOPE_BYTES_MAX 600
 

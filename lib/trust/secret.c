@@ -4,7 +4,7 @@
 #include <sodium.h>
 #include <string.h>
 
-#include "core/buf.h"
+#include "lib/base/buf.h"
 
 static_assert(SECRET_BYTES == crypto_kdf_KEYBYTES && SECRET_BYTES == crypto_auth_KEYBYTES,
                "libsodium's keys are as long");

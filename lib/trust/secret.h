@@ -1,5 +1,5 @@
 /* What all nodes of a cluster know and nobody else: random bytes, of which the keys for
- * tokens (lib/trust/token.h) and for guests (core/secure.h) are derived. */
+ * tokens (lib/trust/token.h) and for guests (lib/wire/secure.h) are derived. */
 #ifndef FLOTILLA_SECRET_H
 #define FLOTILLA_SECRET_H
 

@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define DAY_S 86400
 #define PROOF_CHARS 43

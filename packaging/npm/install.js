@@ -1,6 +1,6 @@
 "use strict";
 // What npm runs at installation: puts the extension at packaging/npm/flotilla.so. That is a link to the
-// one of the Debian package if it is of this version, or else compiled from core/ and ext/.
+// one of the Debian package if it is of this version, or else compiled from lib/ and ext/.
 //
 // npm runs this up to three times for one installation, so what is newer than its sources stays.
 const { spawnSync } = require("node:child_process");
@@ -51,8 +51,7 @@ function findInstalled() {
 }
 
 function listSources() {
-  return ["core", "ext"].flatMap((folder) =>
-    fs.readdirSync(folder).filter((name) => /\.[ch]$/.test(name)).map((name) => `${folder}/${name}`));
+  return fs.globSync(["lib/{base,wire,format,directory,replica}/*.[ch]", "ext/**/*.[ch]"]);
 }
 
 function isCurrent(sources) {

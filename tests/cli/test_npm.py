@@ -67,7 +67,7 @@ def clone():
     """A copy of the sources: npm compiles in the folder that it links to."""
     folder = pathlib.Path(harness.make_directory()) / "clone"
     built = shutil.ignore_patterns("*.o", "*.so", "*.a", ".deps", ".dirstamp", "__pycache__")
-    for name in "build-aux", "core", "ext", "packaging/npm", "doc":
+    for name in "build-aux", "lib", "ext", "packaging/npm", "doc":
         shutil.copytree(harness.SOURCE / name, folder / name, ignore=built)
     for name in "package.json", "README.md", "LICENSE", "configure.ac", ".gitignore":
         shutil.copy(harness.SOURCE / name, folder)
@@ -170,7 +170,7 @@ class TestInstall(unittest.TestCase):
     def test_from_a_tarball_with_the_sources_of_the_extension_alone(self):
         with tarfile.open(tarball()) as packed:
             files = {n.removeprefix("package/") for n in packed.getnames()}
-        others = {f for f in files if not re.fullmatch(r"(core|ext)/\w+\.[ch]", f)}
+        others = {f for f in files if not re.fullmatch(r"(lib|ext)/[\w/]+\.[ch]", f)}
         self.assertEqual(others, {"package.json", "README.md", "LICENSE", "build-aux/compiler", "packaging/npm/README.md",
                                   "packaging/npm/index.js", "packaging/npm/index.d.ts", "packaging/npm/install.js"})
         self.install(tarball())

@@ -6,8 +6,8 @@
 #include <sodium.h>
 
 #include "lib/archive/age.h"
-#include "core/error.h"
-#include "core/moment.h"
+#include "lib/base/error.h"
+#include "lib/base/moment.h"
 
 int main(int argc, char **argv)
 {

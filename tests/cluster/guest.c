@@ -37,10 +37,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "core/entry.h"
-#include "core/txn_builder.h"
-#include "core/error.h"
-#include "core/position.h"
+#include "lib/format/entry.h"
+#include "lib/format/txn_builder.h"
+#include "lib/base/error.h"
+#include "lib/base/position.h"
 #include "ext/leader_link.h"
 
 #define LINKS_MAX 300

@@ -10,7 +10,7 @@
 #include <raft.h>
 #include <stdlib.h>
 
-#include "core/clock.h"
+#include "lib/base/clock.h"
 #include "daemon/db/db_impl.h"
 
 #define APPLY_MS 40

@@ -215,7 +215,7 @@ late_flotillad_LDADD = $(daemon_flotillad_LDADD)
 # protocol, and one of a release that does not any more. Compiled anew is what
 # reads a version; all of that has to be here, or it comes from the libraries.
 upgrade_sources = daemon/main.c daemon/hooks.c \
-    core/entry.c core/handshake.c core/wire.c \
+    lib/format/entry.c lib/wire/handshake.c lib/wire/wire.c \
     daemon/clients/node_status.c daemon/members/voters.c \
     daemon/raft/transport_accept.c daemon/raft/transport_connect.c \
     ext/functions.c ext/leader_link_connect.c
@@ -231,7 +231,7 @@ tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 
 # A client that stands in for its node, for test_guest.py.
 tests_cluster_guest_SOURCES = tests/cluster/guest.c \
-    core/frames.c core/frames.h ext/leader_link.c ext/leader_link.h ext/leader_link_connect.c ext/leader_link_impl.h
+    lib/wire/frames.c lib/wire/frames.h ext/leader_link.c ext/leader_link.h ext/leader_link_connect.c ext/leader_link_impl.h
 tests_cluster_guest_LDADD = $(CORE_LIBS)
 
 tests_cluster_one_cache_SOURCES = tests/cluster/one_cache.c

@@ -17,7 +17,7 @@ from harness import BUSY, SLOWNESS, wait_for
 
 LOCKED = 6
 BUFFER_FULL = 5 | 200 << 8  # FLOTILLA_SQLITE_BUFFER_FULL
-SHUTDOWN, BUFFER_FULL_CODE, BUSY_CODE = 18, 23, 7  # core/error.h
+SHUTDOWN, BUFFER_FULL_CODE, BUSY_CODE = 18, 23, 7  # lib/base/error.h
 
 GRACE, DURATION = 1.0, 1.5
 WAITS = 10  # seconds: of a wait that must not happen

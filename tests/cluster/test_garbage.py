@@ -14,7 +14,7 @@ MB = 1 << 20
 
 
 def message(kind, body, length=None, version=1, request=1):
-    """A client message; see core/wire.h."""
+    """A client message; see lib/wire/wire.h."""
     length = len(body) if length is None else length
     return struct.pack("<IHHQ", length, kind, version, request) + body
 

@@ -24,7 +24,7 @@ RESULT, HELLO, WELCOME, LOCK, GRANT, CANCEL = 1, 2, 3, 6, 7, 8
 
 
 class RawClient:
-    """Speaks to the daemon as the extension does (core/wire.h), and works elsewhere."""
+    """Speaks to the daemon as the extension does (lib/wire/wire.h), and works elsewhere."""
 
     def __init__(self, path):
         self.socket = socket.socket(socket.AF_UNIX)

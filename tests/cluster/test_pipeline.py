@@ -355,7 +355,7 @@ class TestSetting(PipelineTest):
         return answer["baton"]
 
     def test_a_transaction_over_http_has_the_lock_alone(self):
-        """Under a shared lock, the fence would say so (core/fence.h)."""
+        """Under a shared lock, the fence would say so (lib/replica/fence.h)."""
         self.set("yes")
         baton = self.stream(None, "BEGIN IMMEDIATE", "INSERT INTO t VALUES (1)", "COMMIT",
                             "BEGIN IMMEDIATE")

@@ -153,7 +153,7 @@ class TestPowerLoss(unittest.TestCase):
         node.kill()
         run("fallocate", "--punch-hole", "--offset=8192", "--length=65536", str(node.db()))
         with open(f"{node.db()}-pos", "r+b") as pos:
-            os.pwrite(pos.fileno(), bytes(200), 64)  # both slots: core/posfile.h
+            os.pwrite(pos.fileno(), bytes(200), 64)  # both slots: lib/format/posfile.h
         self.machine.new_boot_id()
         node.start()
         self.cluster.assert_same_bytes(self)

@@ -17,7 +17,7 @@ import suite
 from harness import wait_for
 from machines import JoinTest
 
-PROBE = 3  # core/handshake.h
+PROBE = 3  # lib/wire/handshake.h
 XXH3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
 XXH3.restype = ctypes.c_uint64
 CLUSTER = XXH3(b"flotilla", ctypes.c_size_t(8))

@@ -30,7 +30,7 @@ addresses = (f"127.0.{n // 250 % 250}.{n % 250 + 2}" for n in itertools.count())
 
 
 def hello(kind, sender, to=1, cluster=CLUSTER, identity=7, version=15):
-    """See core/handshake.h. A guest that encrypts adds a proof, here a wrong one."""
+    """See lib/wire/handshake.h. A guest that encrypts adds a proof, here a wrong one."""
     head = struct.pack("<4sHBBIIQQ", b"FLOH", version, kind, 0, sender, to, cluster, identity)
     return head.ljust(192 if kind == SECURE_GUEST else 128, b"\0")
 

@@ -10,7 +10,7 @@ import threading
 import harness
 from harness import wait_for
 
-OLD_VERSION, FLO_VERSION, PEER = 14, 21, 2  # core/handshake.h
+OLD_VERSION, FLO_VERSION, PEER = 14, 21, 2  # lib/wire/handshake.h
 CLUSTER = 0xB59A8DCB67AF3CCB  # XXH3 of "flotilla"
 ADVICE = "stop all nodes, and upgrade them together"
 TIMES = 20

@@ -20,7 +20,7 @@ class TestBuild(unittest.TestCase):
         makefile = (harness.SOURCE / "tests/cluster/local.mk").read_text()
         listed = re.search(r"^upgrade_sources = ((?:.*\\\n)*.*)", makefile, re.M)[1]
         reads = re.compile(r"\b(WIRE|HANDSHAKE|FLOTILLA)_VERSION\b|_OLDEST\b|\bENTRY_FORMAT\b")
-        found = {str(f.relative_to(harness.SOURCE)) for folder in ("core", "daemon", "ext")
+        found = {str(f.relative_to(harness.SOURCE)) for folder in ("lib", "daemon", "ext")
                  for f in (harness.SOURCE / folder).rglob("*.c") if reads.search(f.read_text())}
         self.assertEqual(found - set(listed.split()), set())
         self.assertGreater(len(found), 5)

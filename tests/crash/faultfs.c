@@ -1,4 +1,4 @@
-/* The shim under SQLite and around core/'s writes; see faultfs.h. */
+/* The shim under SQLite and around lib/'s writes; see faultfs.h. */
 #define _GNU_SOURCE
 #include "tests/crash/faultfs.h"
 
@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/replica_impl.h"
+#include "lib/replica/replica_impl.h"
 #include "tests/crash/powerloss.h"
 
 const char *const step_names[N_STEPS] = {

@@ -6,7 +6,7 @@
  *
  *   through SQLite's VFS "unix", which a shim of that name replaces: write,
  *   truncation, sync, deletion, barrier, exclusive shared-memory lock
- *   into mapped memory, through functions of core/ that the linker wraps: slots
+ *   into mapped memory, through functions of lib/ that the linker wraps: slots
  *   and head of the position file, page hashes, entries, headers, marks and
  *   backfill of the wal-index
  *   by system call, wrapped too: the fence, unlink, allocation, fsync
@@ -36,7 +36,7 @@
 
 #include <stdint.h>
 
-#include "core/replica.h"
+#include "lib/replica/replica.h"
 
 enum step {
     STEP_NONE,

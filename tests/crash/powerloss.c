@@ -14,7 +14,7 @@
 #define SECTOR 512
 #define FILES_MAX 32
 #define PAGE 4096 /* of mapped memory */
-#define BOOT_AT 8 /* of the position file's head; core/posfile.h */
+#define BOOT_AT 8 /* of the position file's head; lib/format/posfile.h */
 #define CHECK_AT 24
 
 enum change_kind { CHANGE_WRITE, CHANGE_SIZE };

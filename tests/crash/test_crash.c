@@ -38,8 +38,8 @@
 
 #include <cmocka.h>
 
-#include "core/error.h"
-#include "core/replica_impl.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica_impl.h"
 #include "tests/crash/faultfs.h"
 
 /* ---- Scenarios -------------------------------------------------------------------- */
@@ -164,7 +164,7 @@ static const char *const client_sql[] = {
     "INSERT INTO t(v) SELECT noise(x + 400, $1) FROM c"};
 
 /* Spills, rewrites what was spilled, rolls back, goes on: SQLite leaves frame
- * headers of such a transaction unfinished (core/replica_mend.c). */
+ * headers of such a transaction unfinished (lib/replica/replica_mend.c). */
 static const char *const mend_sql =
     "BEGIN; SAVEPOINT s; UPDATE t SET v = noise(id + 500, $1); "
     "UPDATE t SET v = noise(id + 600, $1) WHERE id % 2 = 0; "

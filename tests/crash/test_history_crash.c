@@ -32,7 +32,7 @@
 
 #include <cmocka.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "tests/unit/past_model.h"
 
 #define STEPS 70

@@ -39,7 +39,7 @@
 
 #include <cmocka.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/raft/begin.h"
 #include "tests/unit/journal_model.h"
 

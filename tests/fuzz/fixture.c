@@ -5,7 +5,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "tests/fuzz/fuzz.h"
 
 static struct fixture the;

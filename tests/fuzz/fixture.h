@@ -7,7 +7,7 @@
 #ifndef FLOTILLA_FUZZ_FIXTURE_H
 #define FLOTILLA_FUZZ_FIXTURE_H
 
-#include "core/replica_impl.h"
+#include "lib/replica/replica_impl.h"
 
 #define FIXTURE_PAGE 512u
 

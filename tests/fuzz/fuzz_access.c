@@ -7,7 +7,7 @@
 #include <sodium.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/http/access.h"
 #include "daemon/members/tokens.h"
 #include "tests/fuzz/fuzz.h"

@@ -9,8 +9,8 @@
 
 #include "lib/archive/age.h"
 #include "lib/archive/store.h"
-#include "core/error.h"
-#include "core/fileio.h"
+#include "lib/base/error.h"
+#include "lib/base/fileio.h"
 #include "tests/fuzz/fuzz.h"
 
 #define RECIPIENT "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj" /* of 32 bytes of 0x42 */

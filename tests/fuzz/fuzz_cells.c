@@ -1,8 +1,8 @@
-/* Pages of b-trees (core/cells.h): the input is two pages, with zeros for what is missing.
+/* Pages of b-trees (lib/format/cells.h): the input is two pages, with zeros for what is missing.
  *
  *  - nothing is read beyond a page and its slack
  *  - the order of two pages does not matter, and a leaf has no child */
-#include "core/cells.h"
+#include "lib/format/cells.h"
 #include "tests/fuzz/fuzz.h"
 
 #define PAGE 512

@@ -5,7 +5,7 @@
  *  - whatever frames a backlog is given, in any order, it answers with whole frames at the wanted txid */
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/changes/backlog.h"
 #include "daemon/changes/query.h"
 #include "tests/fuzz/fuzz.h"

@@ -11,8 +11,8 @@
 
 #include "lib/btree/layout.h"
 #include "lib/btree/wipe.h"
-#include "core/error.h"
-#include "core/moment.h"
+#include "lib/base/error.h"
+#include "lib/base/moment.h"
 #include "tests/fuzz/fuzz.h"
 
 enum { PAGE_BYTES = 512, PAGES_MAX = 64, RESUME = 64, COMMIT = 128 };

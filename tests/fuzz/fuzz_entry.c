@@ -1,4 +1,4 @@
-/* Entries and records (core/entry.h). The first byte says what the rest is:
+/* Entries and records (lib/format/entry.h). The first byte says what the rest is:
  *
  *   0  an entry, as it is
  *   1  an entry whose magic, length and hash are put right first
@@ -14,12 +14,12 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "core/entry_impl.h"
-#include "core/error.h"
-#include "core/registry_table.h"
-#include "core/setting_lines.h"
-#include "core/txn_builder.h"
-#include "core/wal.h"
+#include "lib/format/entry_impl.h"
+#include "lib/base/error.h"
+#include "lib/format/registry_table.h"
+#include "lib/format/setting_lines.h"
+#include "lib/format/txn_builder.h"
+#include "lib/format/wal.h"
 #include "tests/fuzz/fuzz.h"
 
 #define PAGES_MAX 40

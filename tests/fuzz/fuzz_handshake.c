@@ -1,4 +1,4 @@
-/* The handshake between nodes (core/handshake.h). The first byte says what the
+/* The handshake between nodes (lib/wire/handshake.h). The first byte says what the
  * rest is: 0 a hello of 128 bytes, 1 the answer of 16; shorter ones are filled
  * up with zeros.
  *
@@ -10,9 +10,9 @@
  *  - what decodes encodes to the same bytes */
 #include <string.h>
 
-#include "core/buf.h"
-#include "core/error.h"
-#include "core/handshake.h"
+#include "lib/base/buf.h"
+#include "lib/base/error.h"
+#include "lib/wire/handshake.h"
 #include "tests/fuzz/fuzz.h"
 
 #define OWN 2

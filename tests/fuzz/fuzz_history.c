@@ -25,7 +25,7 @@
 #include "lib/archive/roster.h"
 #include "lib/archive/s3_answer.h"
 #include "lib/archive/s3_verdict.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/history/digest.h"
 #include "lib/history/versions.h"
 #include "tests/fuzz/fuzz.h"

@@ -1,12 +1,12 @@
-/* The file flotilla.id.home (core/home_record.h), and the file peers (core/nodefile.h).
+/* The file flotilla.id.home (lib/directory/home_record.h), and the file peers (lib/directory/nodefile.h).
  *
  *  - a record that was cut short says nothing
  *  - only the exact mark keeps a daemon from starting
  *  - a member that was read is read the same after it is written */
 #include <string.h>
 
-#include "core/home_record.h"
-#include "core/nodefile.h"
+#include "lib/directory/home_record.h"
+#include "lib/directory/nodefile.h"
 #include "tests/fuzz/fuzz.h"
 
 static void check_peers(const uint8_t *data, size_t n)

@@ -15,7 +15,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/migrate/format1_impl.h"
 #include "tests/fuzz/fuzz.h"
 

@@ -17,7 +17,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/sql/service.h"
 #include "daemon/kv/kv_entry.h"
 #include "daemon/sql/query.h"

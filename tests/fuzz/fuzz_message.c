@@ -5,7 +5,7 @@
  *  - what is taken encodes, and is read back as the same */
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/raft/messages.h"
 #include "tests/fuzz/fuzz.h"
 

@@ -1,4 +1,4 @@
-/* Names of databases (core/db_name.h): the input is a path below a node's directory, or what
+/* Names of databases (lib/base/db_name.h): the input is a path below a node's directory, or what
  * somebody typed.
  *
  *  - a file has one name or a reason, and the name leads back to that file and to no other
@@ -8,8 +8,8 @@
  *  - a parcel's file tells its database again */
 #include <string.h>
 
-#include "core/db_name.h"
-#include "core/parcel.h"
+#include "lib/base/db_name.h"
+#include "lib/format/parcel.h"
 #include "tests/fuzz/fuzz.h"
 
 static void check_name(const char *name)

@@ -1,4 +1,4 @@
-/* Parcels (core/parcel.h): a file in a node's directory, and the record that names it. Two bits
+/* Parcels (lib/format/parcel.h): a file in a node's directory, and the record that names it. Two bits
  * of the first byte say what the rest is:
  *
  *   1  entries get the right magic, length and hash first
@@ -12,10 +12,10 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "core/entry_impl.h"
-#include "core/error.h"
-#include "core/parcel.h"
-#include "core/txn_builder.h"
+#include "lib/format/entry_impl.h"
+#include "lib/base/error.h"
+#include "lib/format/parcel.h"
+#include "lib/format/txn_builder.h"
 #include "tests/fuzz/fixture.h"
 #include "tests/fuzz/fuzz.h"
 

@@ -1,4 +1,4 @@
-/* The position file (core/posfile.h). The first byte says what the rest is:
+/* The position file (lib/format/posfile.h). The first byte says what the rest is:
  *
  *   0  a position file, as it is, and then beside the replica's files
  *   1  what is put over the start of the replica's own position file
@@ -14,7 +14,7 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "tests/fuzz/fixture.h"
 #include "tests/fuzz/fuzz.h"
 

@@ -1,4 +1,4 @@
-/* RUNNER, RUNNERS and ENDINGS (core/wire.h): the input is a series of messages. The low bytes of each request
+/* RUNNER, RUNNERS and ENDINGS (lib/wire/wire.h): the input is a series of messages. The low bytes of each request
  * number say which node sends it, how much time has passed, whether the pending record is committed first, and
  * whether an administrator stops or starts the program.
  *
@@ -9,7 +9,7 @@
  *  - status lists each program once, under a valid name */
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/host.h"
 #include "tests/fuzz/fuzz.h"
 

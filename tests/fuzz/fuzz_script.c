@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "cli/sql/sheet.h"
-#include "core/forecast.h"
+#include "lib/replica/forecast.h"
 #include "tests/fuzz/fuzz.h"
 
 int sql_wait(struct sql *s, int fd, short events)

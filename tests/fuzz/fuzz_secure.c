@@ -1,4 +1,4 @@
-/* The encrypted connection of a guest (core/secure.h), with somebody between the two. The input
+/* The encrypted connection of a guest (lib/wire/secure.h), with somebody between the two. The input
  * says how the guest's bytes are changed: pairs of a place (2 bytes) and what is added there
  * (1 byte); a 0 is no change.
  *
@@ -6,8 +6,8 @@
  *  - what the node opens is what the guest sent, or a beginning of it */
 #include <string.h>
 
-#include "core/error.h"
-#include "core/secure.h"
+#include "lib/base/error.h"
+#include "lib/wire/secure.h"
 #include "tests/fuzz/fuzz.h"
 
 #define SENT 40000 /* three frames */

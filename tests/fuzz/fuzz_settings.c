@@ -13,7 +13,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/settings.h"
 #include "tests/fuzz/fuzz.h"
 

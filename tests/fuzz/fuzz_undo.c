@@ -7,7 +7,7 @@
  *  - a terminal obeys nothing in the rows that are shown */
 #include "cli/import.h"
 #include "cli/undo/undo.h"
-#include "core/plain_text.h"
+#include "lib/base/plain_text.h"
 #include "lib/dialect/term.h"
 #include "tests/fuzz/fuzz.h"
 

@@ -1,11 +1,11 @@
-/* Durations and sizes (core/units.h): the input is what somebody typed.
+/* Durations and sizes (lib/base/units.h): the input is what somebody typed.
  *
  *  - what is printed of an amount reads back the same, and is clear if it has a unit
  *  - a duration is the same in seconds and in milliseconds
  *  - a number alone is unclear, unless it is 0 */
 #include <string.h>
 
-#include "core/units.h"
+#include "lib/base/units.h"
 #include "tests/fuzz/fuzz.h"
 
 static void check(enum units kind, const char *text)

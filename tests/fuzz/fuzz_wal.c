@@ -1,4 +1,4 @@
-/* The WAL and the wal-index (core/wal.h), and a replica whose WAL is the input.
+/* The WAL and the wal-index (lib/format/wal.h), and a replica whose WAL is the input.
  * The first byte says what the rest is:
  *
  *   0  the first bytes of a wal-index
@@ -19,8 +19,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/buf.h"
-#include "core/error.h"
+#include "lib/base/buf.h"
+#include "lib/base/error.h"
 #include "tests/fuzz/fixture.h"
 #include "tests/fuzz/fuzz.h"
 

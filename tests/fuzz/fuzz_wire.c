@@ -1,4 +1,4 @@
-/* Messages (core/wire.h): the input is what arrived on a connection.
+/* Messages (lib/wire/wire.h): the input is what arrived on a connection.
  *
  *  - what decodes lies within the input, encodes to the same bytes but for the version,
  *    and decodes again
@@ -6,8 +6,8 @@
  *  - what is refused is refused as FLO_PROTOCOL or FLO_VERSION */
 #include <string.h>
 
-#include "core/error.h"
-#include "core/wire.h"
+#include "lib/base/error.h"
+#include "lib/wire/wire.h"
 #include "daemon/changes/pull.c" /* NOLINT(bugprone-suspicious-include): read_request() is its own */
 #include "tests/fuzz/fuzz.h"
 

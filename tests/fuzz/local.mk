@@ -80,7 +80,7 @@ FUZZ_SECONDS = 10
 FUZZ_CFLAGS = -g -O1 -fno-omit-frame-pointer \
     -fsanitize=address,undefined -fno-sanitize-recover=undefined
 FUZZ_LIBRARY = $(patsubst %.c,fuzz-build/%.o,$(filter %.c, \
-    $(core_libcore_a_SOURCES) $(lib_trust_libtrust_a_SOURCES) $(lib_btree_libbtree_a_SOURCES) \
+    $(lib_libcore_a_SOURCES) $(lib_trust_libtrust_a_SOURCES) $(lib_btree_libbtree_a_SOURCES) \
     $(lib_history_libtrack_a_SOURCES) $(lib_archive_libstore_a_SOURCES) $(daemon_libdaemon_a_SOURCES)) \
     $(filter %.c,$(lib_dialect_libdialect_a_SOURCES)) $(FUZZ_PROMPT) $(FUZZ_UNDO) tests/fuzz/fixture.c)
 

@@ -27,9 +27,9 @@ class TestQuickstart(unittest.TestCase):
 
     def setUp(self):
         self.top = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
-        for folder in "build-aux", "core", "bin":
-            (self.top / folder).mkdir()
-        for file in SOURCE / "quickstart", SOURCE / "configure", SOURCE / "core/replica.h", *SOURCE.glob("build-aux/*"):
+        for folder in "build-aux", "lib/replica", "bin":
+            (self.top / folder).mkdir(parents=True)
+        for file in SOURCE / "quickstart", SOURCE / "configure", SOURCE / "lib/replica/replica.h", *SOURCE.glob("build-aux/*"):
             shutil.copy2(file, self.top / file.relative_to(SOURCE))
         for name in os.listdir("/usr/bin"):
             if name not in ("apt-get", "apt-cache", "dpkg-query", "id"):

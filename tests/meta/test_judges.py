@@ -91,7 +91,7 @@ class TestLayers(InAFolder):
         for script in "tests/layers", "build-aux/source-files":
             self.write(script, "")
             shutil.copy(SOURCE / script, self.folder / script)
-        for name, text in {"ext/a.c": '#include "core/a.h"\n', **files}.items():
+        for name, text in {"ext/a.c": '#include "lib/base/a.h"\n', **files}.items():
             self.write(name, text)
         done = self.run_here("tests/layers")
         return done.stdout if done.returncode != 0 else ""
@@ -100,7 +100,7 @@ class TestLayers(InAFolder):
         self.assertEqual(self.complaints({"daemon/db/a.c": '#include "daemon/base/a.h"\n'}), "")
 
     def test_the_wrong_direction_fails(self):
-        self.assertIn("core/a.c needs ext/a.h", self.complaints({"core/a.c": '#include "ext/a.h"\n'}))
+        self.assertIn("lib/base/a.c needs ext/a.h", self.complaints({"lib/base/a.c": '#include "ext/a.h"\n'}))
 
     def test_an_unknown_folder_fails(self):
         complaints = self.complaints({"alien/a.c": "", "daemon/new/a.h": ""})

@@ -1,8 +1,8 @@
 /* Which way a careful transaction takes (ext/careful.c). shelves.c judges its answers. */
 #include <string.h>
 
-#include "core/cells.h"
-#include "core/error.h"
+#include "lib/format/cells.h"
+#include "lib/base/error.h"
 #include "ext/internal.h"
 #include "ext/vdbe.h"
 #include "tests/sim/sim.h"

@@ -14,8 +14,8 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "core/entry.h"
-#include "core/error.h"
+#include "lib/format/entry.h"
+#include "lib/base/error.h"
 #include "daemon/db/db.h"
 #include "daemon/db/db_facts.h"
 #include "daemon/leader/leader.h"

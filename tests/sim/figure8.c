@@ -16,8 +16,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "core/entry.h"
-#include "core/error.h"
+#include "lib/format/entry.h"
+#include "lib/base/error.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/voters.h"
 #include "tests/sim/sim.h"

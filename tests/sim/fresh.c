@@ -5,8 +5,8 @@
  * when its node is removed. The linker sends the leases' calls here (--wrap). */
 #include <string.h>
 
-#include "core/clock.h"
-#include "core/this_process.h"
+#include "lib/base/clock.h"
+#include "lib/base/this_process.h"
 #include "daemon/leader/leader_impl.h"
 #include "daemon/members/proposal.h"
 #include "tests/sim/app.h"
@@ -111,7 +111,7 @@ uint64_t reader_trying_since(int i)
 
 static bool names_clock;
 
-/* core/read_page.c keeps the clock's name for as long as the process is the same. */
+/* lib/directory/read_page.c keeps the clock's name for as long as the process is the same. */
 WRAP(pid_t, this_process, void)
 {
     return names_clock ? (pid_t)sim.cur->number : __real_this_process();

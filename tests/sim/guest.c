@@ -10,8 +10,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "core/error.h"
-#include "core/handshake.h"
+#include "lib/base/error.h"
+#include "lib/wire/handshake.h"
 #include "daemon/raft/transport.h"
 #include "tests/sim/sim.h"
 

@@ -3,7 +3,7 @@
  * need only have the last transaction. */
 #include <stdlib.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/history/history.h"
 #include "lib/history/replay.h"
 #include "tests/sim/sim.h"

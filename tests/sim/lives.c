@@ -1,6 +1,6 @@
 /* The lives of side.db: a fault in which a node misses a drop and the next creation, and the invariants that
  * keep two databases of one name apart. */
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/db/db.h"
 #include "daemon/db/drop.h"
 #include "daemon/db/resync.h"

@@ -13,7 +13,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/leader/leader.h"
 #include "daemon/members/members.h"
 #include "daemon/members/voters.h"

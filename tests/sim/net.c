@@ -16,8 +16,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/handshake.h"
+#include "lib/base/error.h"
+#include "lib/wire/handshake.h"
 #include "tests/sim/sim.h"
 
 #define BUFFER_MAX (256u << 10) /* a socket's */

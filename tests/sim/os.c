@@ -1,4 +1,4 @@
-/* What the daemon, core/ and the extension ask of libc, under virtual time:
+/* What the daemon, lib/ and the extension ask of libc, under virtual time:
  * the linker sends their calls here (--wrap). SQLite's own calls go through
  * vfs.c instead.
  *
@@ -26,11 +26,11 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "core/fence.h"
-#include "core/error.h"
-#include "core/moment.h"
-#include "core/parcel.h"
-#include "core/replica.h"
+#include "lib/replica/fence.h"
+#include "lib/base/error.h"
+#include "lib/base/moment.h"
+#include "lib/format/parcel.h"
+#include "lib/replica/replica.h"
 #include "daemon/writers/activity.h"
 #include "tests/sim/sim.h"
 

@@ -3,9 +3,9 @@
  * The commit id decides a transaction's way, because a daemon and the client that takes over from it
  * must build the same parcel. Only a transaction that has the lock alone is cut early: the extension
  * relies on the real size of a record when it lets others write behind a shared one. */
-#include "core/error.h"
-#include "core/replica.h"
-#include "core/txn_builder.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
+#include "lib/format/txn_builder.h"
 #include "tests/sim/sim.h"
 
 static thread_local bool has_lock_alone;

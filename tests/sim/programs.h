@@ -1,4 +1,4 @@
-/* Programs with a lease (core/program.h), which --programs adds to a seed.
+/* Programs with a lease (lib/format/program.h), which --programs adds to a seed.
  *
  *   keeper.c   the processes of one runner, around the real runner/singleton.c
  *   runners.c  which runners there are, their faults, and who writes under their leases

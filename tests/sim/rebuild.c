@@ -14,9 +14,9 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "core/error.h"
-#include "core/parcel.h"
-#include "core/wal.h"
+#include "lib/base/error.h"
+#include "lib/format/parcel.h"
+#include "lib/format/wal.h"
 #include "tests/sim/sim.h"
 
 #define PAGE_BYTES 4096

@@ -7,7 +7,7 @@
  *
  * The applications in odd slots are the programs' processes: they write under their node's leases, and
  * never look at a clock. The others share commits with them. */
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "tests/sim/programs.h"
 
 #define TICK_US 20000

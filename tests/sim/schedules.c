@@ -1,7 +1,7 @@
 /* The scripts; script.h explains their steps. Each name says what happens, and EXPECT what the application hears. */
 #include <stdio.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/db/db.h"
 #include "tests/sim/script.h"
 #include "tests/sim/shelves.h"

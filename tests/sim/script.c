@@ -5,8 +5,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "core/replica.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
 #include "daemon/db/gate.h"
 #include "daemon/leader/guest_check.h"
 #include "daemon/raft/raft_guard.h"

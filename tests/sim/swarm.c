@@ -1,5 +1,5 @@
 /* A seed's traits, and the pace of its applications and disks; see swarm.h. */
-#include "core/fence.h"
+#include "lib/replica/fence.h"
 #include "tests/sim/sim.h"
 
 static unsigned weights[TRAIT_N]; /* 0: the seed lacks the trait */

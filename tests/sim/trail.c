@@ -9,11 +9,11 @@
  * the connections of all of them.
  *
  * Nothing here knows how the extension or the daemon works inside. */
-#include "core/error.h"
-#include "core/fence.h"
-#include "core/frames.h"
-#include "core/read_page.h"
-#include "core/replica.h"
+#include "lib/base/error.h"
+#include "lib/replica/fence.h"
+#include "lib/wire/frames.h"
+#include "lib/directory/read_page.h"
+#include "lib/replica/replica.h"
 #include "tests/sim/sim.h"
 
 int __real_frames_send(struct frames *f, const struct wire_msg *m);

@@ -1,6 +1,6 @@
 /* Is what a healthy node says of the cluster true? Its status and its verdict are compared with
  * what the simulation has done to the nodes, and with what their journals hold. */
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/clients/node_status.h"
 #include "daemon/status/writes.h"
 #include "tests/sim/sim.h"

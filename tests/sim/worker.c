@@ -1,5 +1,5 @@
 /* daemon/base/worker.h without threads: a job is a coroutine of its daemon, so it
- * may sleep (core/ does, waiting for others) and be cut off at a disk access,
+ * may sleep (lib/ does, waiting for others) and be cut off at a disk access,
  * while the loop and the other workers go on. In order per worker; completions
  * come back to the loop later, in order; idle is what it is in worker.c: no job
  * queued, running or undelivered. */
@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "tests/sim/sim.h"
 
 static struct proc *proc_of(const struct worker *w)

@@ -8,8 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/replica.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
 #include "tests/unit/commits.h"
 
 void commit_record(struct db *db, const struct record *rec, const void *bytes, size_t n)

@@ -4,7 +4,7 @@
 
 #include <stddef.h>
 
-#include "core/txn_builder.h"
+#include "lib/format/txn_builder.h"
 #include "tests/unit/node_fixture.h"
 
 /* Raft has committed this record, alone in its entry. */

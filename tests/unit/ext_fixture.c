@@ -13,7 +13,7 @@
 #include <cmocka.h>
 #include <sqlite3.h>
 
-#include "core/wire.h"
+#include "lib/wire/wire.h"
 #include "tests/unit/ext_fixture.h"
 
 struct fake *fake;

@@ -10,7 +10,7 @@
 
 #include <sqlite3.h>
 
-#include "core/clock.h"
+#include "lib/base/clock.h"
 #include "tests/unit/fake_daemon.h"
 
 extern struct fake *fake;

@@ -23,11 +23,11 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "core/clock.h"
-#include "core/error.h"
-#include "core/read_page.h"
-#include "core/fence.h"
-#include "core/wire.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
+#include "lib/directory/read_page.h"
+#include "lib/replica/fence.h"
+#include "lib/wire/wire.h"
 
 #define CONNS 32
 #define QUEUE 64

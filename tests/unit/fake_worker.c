@@ -4,7 +4,7 @@
 #include <assert.h>
 #include <stddef.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 
 static void push(struct job **head, struct job **tail, struct job *job)
 {

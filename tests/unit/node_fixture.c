@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/members/read_index.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/members/peers.h"

@@ -14,10 +14,10 @@
 
 #include <cmocka.h>
 
-#include "core/entry_impl.h"
-#include "core/error.h"
-#include "core/parcel.h"
-#include "core/txn_builder.h"
+#include "lib/format/entry_impl.h"
+#include "lib/base/error.h"
+#include "lib/format/parcel.h"
+#include "lib/format/txn_builder.h"
 
 #define INDEX(step) ((step) + 3) /* after that of a CREATE */
 #define OK(call) assert_int_equal(call, FLO_OK)

@@ -16,7 +16,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "core/clock.h"
+#include "lib/base/clock.h"
 #include "daemon/writers/activity.h"
 
 #define WATCHED_MS 200

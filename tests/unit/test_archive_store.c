@@ -19,7 +19,7 @@
 
 #include "lib/archive/line.h"
 #include "lib/archive/s3_verdict.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/history/io.h"
 
 #define ERROR(code) "<Error><Code>" code "</Code></Error>"

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/http/commands.h"
 
 static struct node_status s = {.id = 1, .address = "[2001:db8::1]:7400"};

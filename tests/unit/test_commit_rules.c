@@ -1,4 +1,4 @@
-/* The rules of a commit (core/commit_rules.h): the cases that were once bugs, and
+/* The rules of a commit (lib/replica/commit_rules.h): the cases that were once bugs, and
  * both kinds of driver against a cluster that answers, loses and repeats at random. */
 #include <setjmp.h>
 #include <signal.h>
@@ -11,8 +11,8 @@
 
 #include <cmocka.h>
 
-#include "core/commit_rules.h"
-#include "core/error.h"
+#include "lib/replica/commit_rules.h"
+#include "lib/base/error.h"
 
 #define TXID 100 /* of the first transaction of a batch */
 #define SEEDS 20000

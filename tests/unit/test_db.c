@@ -10,9 +10,9 @@
 #include <sqlite3.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/posfile.h"
-#include "core/replica.h"
+#include "lib/base/error.h"
+#include "lib/format/posfile.h"
+#include "lib/replica/replica.h"
 #include "daemon/db/backup.h"
 #include "daemon/db/resync.h"
 #include "daemon/db/scrub.h"

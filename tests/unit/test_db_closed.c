@@ -7,8 +7,8 @@
 
 #include <cmocka.h>
 
-#include "core/error.h"
-#include "core/replica.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
 #include "daemon/db/held_view.h"
 #include "tests/unit/commits.h"
 

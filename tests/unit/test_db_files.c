@@ -11,9 +11,9 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "core/replica.h"
-#include "core/sigbus.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
+#include "lib/base/sigbus.h"
 #include "daemon/recover_db.h"
 #include "tests/unit/commits.h"
 

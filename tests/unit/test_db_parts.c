@@ -8,7 +8,7 @@
 
 #include <raft.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/fsm.h"
 #include "daemon/leader/leader.h"

@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "tests/unit/commits.h"
 
 /* Raft has committed one record of n bytes; only the ring sees it. */

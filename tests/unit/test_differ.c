@@ -13,8 +13,8 @@
 #include <xxhash.h>
 
 #include "lib/btree/differ.h"
-#include "core/error.h"
-#include "core/moment.h"
+#include "lib/base/error.h"
+#include "lib/base/moment.h"
 #include "tests/unit/effort.h"
 #include "tests/unit/seed.h"
 
@@ -550,7 +550,7 @@ static void small_changes_and_refused_tables_need_few_pages(void **state)
     assert_in_range(n_calls, 1, 80);
 }
 
-/* As in core/replica_seed.c. */
+/* As in lib/replica/replica_seed.c. */
 static void an_adopted_file_appears_with_its_first_page(void **state)
 {
     (void)state;

@@ -9,10 +9,10 @@
 #include <cmocka.h>
 #include <xxhash.h>
 
-#include "core/entry.h"
-#include "core/txn_builder.h"
-#include "core/error.h"
-#include "core/wal.h"
+#include "lib/format/entry.h"
+#include "lib/format/txn_builder.h"
+#include "lib/base/error.h"
+#include "lib/format/wal.h"
 
 /* ---- Fixture ------------------------------------------------------------------ */
 

@@ -5,7 +5,7 @@
 
 #include <cmocka.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/history/aging.h"
 #include "lib/history/era.h"
 

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/events.h"
 
 static struct events e;

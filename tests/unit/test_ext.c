@@ -13,8 +13,8 @@
 #include <cmocka.h>
 #include <sqlite3.h>
 
-#include "core/error.h"
-#include "core/wire.h"
+#include "lib/base/error.h"
+#include "lib/wire/wire.h"
 #include "tests/unit/ext_fixture.h"
 
 static void test_refusals(void **state)

@@ -15,10 +15,10 @@
 #include <cmocka.h>
 #include <sqlite3.h>
 
-#include "core/buf.h"
-#include "core/error.h"
-#include "core/wal.h"
-#include "core/wire.h"
+#include "lib/base/buf.h"
+#include "lib/base/error.h"
+#include "lib/format/wal.h"
+#include "lib/wire/wire.h"
 #include "tests/unit/ext_fixture.h"
 #include "tests/unit/kind.h"
 

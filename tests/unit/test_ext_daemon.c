@@ -16,9 +16,9 @@
 #include <cmocka.h>
 #include <sqlite3.h>
 
-#include "core/client.h"
-#include "core/error.h"
-#include "core/wire.h"
+#include "lib/wire/client.h"
+#include "lib/base/error.h"
+#include "lib/wire/wire.h"
 #include "tests/unit/ext_fixture.h"
 #include "tests/unit/kind.h"
 

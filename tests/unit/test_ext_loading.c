@@ -14,7 +14,7 @@
 #include <sqlite3.h>
 
 #define SQLITE_CORE 1 /* calls go to SQLite, not through the extension's table of routines */
-#include "core/wire.h"
+#include "lib/wire/wire.h"
 #include "ext/host_sqlite.h"
 #include "tests/unit/ext_fixture.h"
 #include "tests/unit/kind.h"

@@ -14,8 +14,8 @@
 
 #include <sqlite3.h>
 
-#include "core/error.h"
-#include "core/replica.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
 #include "ext/leader_link.h"
 
 #define PAGE 4096

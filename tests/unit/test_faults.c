@@ -1,13 +1,13 @@
-/* Every call that can fail, failing once: memory, disk and SQLite under core/.
+/* Every call that can fail, failing once: memory, disk and SQLite under lib/.
  *
  * For each operation of the replica and each kind of call, the first such call
  * that the operation makes fails, then the second and so on, until one run has
  * no call left to fail. Kinds:
  *
- *   memory     malloc, calloc, realloc of core/ (wrapped by the linker)
+ *   memory     malloc, calloc, realloc of lib/ (wrapped by the linker)
  *   sqlite     SQLite's own allocations (SQLITE_CONFIG_MALLOC)
  *   map        posix_fallocate and statvfs (no space), mmap, mremap
- *   system     pwrite, ftruncate, fsync, fdatasync and sync_file_range of core/
+ *   system     pwrite, ftruncate, fsync, fdatasync and sync_file_range of lib/
  *   read, write, full, sync, truncate, shm
  *              through SQLite's VFS "unix", which a shim replaces; full is a
  *              write or a new wal-index region without space
@@ -37,8 +37,8 @@
 
 #include <cmocka.h>
 
-#include "core/error.h"
-#include "core/replica_impl.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica_impl.h"
 #include "daemon/db/lockq.h"
 
 /* ---- Faults ---------------------------------------------------------------------- */
@@ -560,7 +560,7 @@ static int open_it(void)
 
 struct client
 {
-    bool unfinished; /* headers without salt and checksum: core/replica_mend.c */
+    bool unfinished; /* headers without salt and checksum: lib/replica/replica_mend.c */
     bool hole;       /* no frame for HOLE, and something else in the file */
     uint8_t header[WAL_FRAME_HEADER]; /* of the last frame */
     struct wal_index_hdr hdr;         /* to be published */
@@ -1075,7 +1075,7 @@ static void test_keep_sync_fails(void **state)
 
 /* ---- Much at once: written to the disk a little at a time ---------------------------------- */
 
-#define MUCH 4000 /* pages; core/write_throttle.h waits for those of some hundred KiB */
+#define MUCH 4000 /* pages; lib/base/write_throttle.h waits for those of some hundred KiB */
 
 /* Page 1 stays. */
 static int resync_much(void)

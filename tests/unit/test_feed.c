@@ -14,7 +14,7 @@
 #include <cmocka.h>
 
 #include "lib/archive/s3_signature.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "tests/unit/past_model.h"
 
 #define SEEDS 4

@@ -13,8 +13,8 @@
 
 #include <cmocka.h>
 
-#include "core/error.h"
-#include "core/fence.h"
+#include "lib/base/error.h"
+#include "lib/replica/fence.h"
 
 /* ---- Fixture ------------------------------------------------------------------ */
 

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/forecast.h"
+#include "lib/replica/forecast.h"
 
 #define KIND 0x80000001u
 #define RUNS 100000

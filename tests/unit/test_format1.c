@@ -21,8 +21,8 @@
 
 #include <cmocka.h>
 
-#include "core/buf.h"
-#include "core/error.h"
+#include "lib/base/buf.h"
+#include "lib/base/error.h"
 #include "daemon/raft/begin.h"
 #include "daemon/migrate/format1_impl.h"
 #include "tests/unit/seed.h"

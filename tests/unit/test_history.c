@@ -13,8 +13,8 @@
 #include <sqlite3.h>
 
 #include "attack/history/check.h"
-#include "core/mem.h"
-#include "core/error.h"
+#include "lib/base/mem.h"
+#include "lib/base/error.h"
 
 /* ---- Fixture ------------------------------------------------------------ */
 

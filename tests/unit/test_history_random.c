@@ -24,8 +24,8 @@
 #include <cmocka.h>
 
 #include "attack/history/check.h"
-#include "core/mem.h"
-#include "core/error.h"
+#include "lib/base/mem.h"
+#include "lib/base/error.h"
 #include "tests/unit/effort.h"
 #include "tests/unit/seed.h"
 

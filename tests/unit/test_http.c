@@ -28,8 +28,8 @@
 
 #include <cmocka.h>
 
-#include "core/clock.h"
-#include "core/error.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/drain.h"

@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "core/wal.h"
+#include "lib/format/wal.h"
 #include "ext/index.h"
 
 /* ---- Fixture ------------------------------------------------------------------------------- */

@@ -14,7 +14,7 @@
 
 #include <cmocka.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/raft/begin.h"
 #include "tests/unit/journal_model.h"
 #include "tests/unit/seed.h"

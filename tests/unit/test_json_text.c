@@ -1,4 +1,4 @@
-/* Plain text and integers (core/json_text.h). */
+/* Plain text and integers (lib/base/json_text.h). */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,7 +7,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "core/json_text.h"
+#include "lib/base/json_text.h"
 
 #define COUNT(array) (sizeof(array) / sizeof(array)[0])
 

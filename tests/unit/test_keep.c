@@ -17,8 +17,8 @@
 #include <sqlite3.h>
 #include <xxhash.h>
 
-#include "core/error.h"
-#include "core/replica.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
 
 /* ---- Fixture --------------------------------------------------------------------- */
 

@@ -29,7 +29,7 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/sql/service.h"
 #include "daemon/kv/kv_table.h"
 #include "daemon/sql/slot.h"

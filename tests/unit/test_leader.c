@@ -10,8 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/error.h"
-#include "core/replica.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
 #include "daemon/writers/lease_impl.h"
 #include "daemon/db/db.h"
 #include "daemon/host.h"

@@ -30,10 +30,10 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/handshake.h"
-#include "core/pages.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/wire/handshake.h"
+#include "lib/wire/pages.h"
 #include "ext/leader_link.h"
 #include "tests/unit/kind.h"
 #include "tests/unit/seed.h"

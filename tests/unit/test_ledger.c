@@ -9,7 +9,7 @@
 
 #include <string.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/members/confirmation.h"
 #include "daemon/programs/ledger.h"
 #include "tests/unit/seed.h"

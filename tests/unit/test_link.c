@@ -12,8 +12,8 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "core/error.h"
-#include "core/wire.h"
+#include "lib/base/error.h"
+#include "lib/wire/wire.h"
 #include "daemon/base/link.h"
 
 /* ======== fixture ============================================================= */

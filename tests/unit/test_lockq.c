@@ -12,7 +12,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/db/lockq.h"
 #include "tests/unit/seed.h"
 

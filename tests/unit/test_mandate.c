@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/leader/leader_impl.h"
 #include "tests/unit/node_fixture.h"
 

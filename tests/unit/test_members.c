@@ -9,8 +9,8 @@
 
 #include <cmocka.h>
 
-#include "core/error.h"
-#include "core/nodefile.h"
+#include "lib/base/error.h"
+#include "lib/directory/nodefile.h"
 #include "daemon/host.h"
 #include "daemon/members/members.h"
 

@@ -13,7 +13,7 @@
 
 #include <cmocka.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/raft/messages.h"
 
 /* ---- raft_uv, connected to a socket pair --------------------------------------------------- */

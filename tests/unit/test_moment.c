@@ -1,4 +1,4 @@
-/* Moments as people type them (core/moment.h). */
+/* Moments as people type them (lib/base/moment.h). */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "core/moment.h"
+#include "lib/base/moment.h"
 
 #define NOW_US (1800000000 * SECOND_US) /* Friday, 2027-01-15 08:00:00 UTC */
 

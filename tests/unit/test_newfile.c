@@ -13,10 +13,10 @@
 #include <cmocka.h>
 #include <sqlite3.h>
 
-#include "core/clock.h"
-#include "core/error.h"
-#include "core/newfile.h"
-#include "core/replica.h"
+#include "lib/base/clock.h"
+#include "lib/base/error.h"
+#include "lib/directory/newfile.h"
+#include "lib/replica/replica.h"
 
 #define LIMIT_MS 5000
 

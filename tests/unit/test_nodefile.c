@@ -1,4 +1,4 @@
-/* The text files that say who a node is and whom it knows (core/nodefile.h). */
+/* The text files that say who a node is and whom it knows (lib/directory/nodefile.h). */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,8 +8,8 @@
 
 #include <cmocka.h>
 
-#include "core/error.h"
-#include "core/nodefile.h"
+#include "lib/base/error.h"
+#include "lib/directory/nodefile.h"
 
 /* ---------------------------- helpers ---------------------------- */
 

@@ -1,4 +1,4 @@
-/* Large transactions and their parcels (core/parcel.h, core/txn_builder.h).
+/* Large transactions and their parcels (lib/format/parcel.h, lib/format/txn_builder.h).
  *
  * Real content: SQLite makes a small database and then fills it with some MiB of noise.
  * What the second transaction does is known page by page, so a replica can be compared with
@@ -19,11 +19,11 @@
 #include <cmocka.h>
 #include <sqlite3.h>
 
-#include "core/entry_impl.h"
-#include "core/error.h"
-#include "core/replica.h"
-#include "core/txn_builder.h"
-#include "core/wal.h"
+#include "lib/format/entry_impl.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
+#include "lib/format/txn_builder.h"
+#include "lib/format/wal.h"
 
 #define PAGE 4096
 #define COMMIT_ID 0x0123456789abcdefu

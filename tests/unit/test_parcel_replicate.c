@@ -28,7 +28,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/link.h"
 #include "daemon/base/log.h"
 #include "daemon/db/db.h"

@@ -8,7 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/plain_text.h"
+#include "lib/base/plain_text.h"
 #include "daemon/base/log.h"
 
 static void becomes(const char *text, const char *plain)

@@ -32,9 +32,9 @@
 
 #include <cmocka.h>
 
-#include "core/entry_impl.h"
-#include "core/error.h"
-#include "core/replica_impl.h"
+#include "lib/format/entry_impl.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica_impl.h"
 #include "tests/unit/effort.h"
 
 /* ---- Fixture ------------------------------------------------------------------ */

@@ -1,4 +1,4 @@
-/* The mark on a replica's database file (core/replica_xattr.h): what else has it, and what has
+/* The mark on a replica's database file (lib/replica/replica_xattr.h): what else has it, and what has
  * not. Mounts are made in a namespace of their own, which takes root. */
 #include <fcntl.h>
 #include <sched.h>
@@ -16,7 +16,7 @@
 
 #include <cmocka.h>
 
-#include "core/replica_xattr.h"
+#include "lib/replica/replica_xattr.h"
 
 /* ---------------------------- fixture ---------------------------- */
 

@@ -33,8 +33,8 @@
 #include <unistd.h>
 #include <xxhash.h>
 
-#include "core/error.h"
-#include "core/replica_impl.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica_impl.h"
 #include "daemon/base/link.h"
 #include "daemon/base/log.h"
 #include "daemon/db/db.h"

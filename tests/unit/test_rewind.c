@@ -12,8 +12,8 @@
 
 #include <cmocka.h>
 
-#include "core/error.h"
-#include "core/parcel.h"
+#include "lib/base/error.h"
+#include "lib/format/parcel.h"
 #include "tests/unit/past_model.h"
 
 #define SEEDS 4

@@ -1,5 +1,5 @@
 /* Connections between nodes that encrypt (daemon/raft/tls.h) and those of guests
- * (core/secure.h): who gets in, who does not, and what both sides are told.
+ * (lib/wire/secure.h): who gets in, who does not, and what both sides are told.
  *
  * Two transports on one loop, as in test_transport.c; GnuTLS and libsodium are real. */
 #include <setjmp.h>
@@ -19,12 +19,12 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "core/dirfile.h"
-#include "core/error.h"
-#include "core/frames.h"
-#include "core/handshake.h"
-#include "core/nodefile.h"
-#include "core/secure.h"
+#include "lib/base/dirfile.h"
+#include "lib/base/error.h"
+#include "lib/wire/frames.h"
+#include "lib/wire/handshake.h"
+#include "lib/directory/nodefile.h"
+#include "lib/wire/secure.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/log.h"
 #include "daemon/raft/tls.h"

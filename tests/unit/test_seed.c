@@ -12,8 +12,8 @@
 #include <cmocka.h>
 #include <sqlite3.h>
 
-#include "core/error.h"
-#include "core/replica.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica.h"
 
 #define MAX_BYTES (64u << 20)
 

@@ -15,7 +15,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/settings.h"
 
 /* --- fixture ----------------------------------------------------------------- */

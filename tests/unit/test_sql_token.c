@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/sql_token.h"
+#include "lib/base/sql_token.h"
 #include "daemon/sql/service.h"
 
 /* Whatever SQLite accepts before a statement is skipped: all sequences of five of these pieces. */

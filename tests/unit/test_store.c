@@ -21,7 +21,7 @@
 
 #include <cmocka.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/raft/store.h"
 
 #define STORED 7 /* the child's exit code */

@@ -10,7 +10,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/raft/streams.h"
 
 #define MANY 200000

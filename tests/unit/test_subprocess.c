@@ -9,7 +9,7 @@
 
 #include <sys/wait.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "daemon/base/subprocess.h"
 
 #define BYTES (4u << 20) /* more than a socket holds */

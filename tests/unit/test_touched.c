@@ -15,8 +15,8 @@
 #include <cmocka.h>
 #include <sqlite3.h>
 
-#include "core/error.h"
-#include "core/replica_impl.h"
+#include "lib/base/error.h"
+#include "lib/replica/replica_impl.h"
 
 #define PAGE 4096
 #define COPY_BYTES 40960

@@ -21,9 +21,9 @@
 #include <unistd.h>
 #include <xxhash.h>
 
-#include "core/buf.h"
-#include "core/error.h"
-#include "core/handshake.h"
+#include "lib/base/buf.h"
+#include "lib/base/error.h"
+#include "lib/wire/handshake.h"
 #include "daemon/base/log.h"
 #include "daemon/raft/transport.h"
 

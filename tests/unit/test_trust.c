@@ -14,7 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "core/error.h"
+#include "lib/base/error.h"
 #include "lib/trust/bundle.h"
 #include "lib/trust/denylist.h"
 #include "lib/trust/guest_keys.h"

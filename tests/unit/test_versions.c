@@ -11,10 +11,10 @@
 
 #include <cmocka.h>
 
-#include "core/error.h"
-#include "core/parcel.h"
-#include "core/txn_builder.h"
-#include "core/wal.h"
+#include "lib/base/error.h"
+#include "lib/format/parcel.h"
+#include "lib/format/txn_builder.h"
+#include "lib/format/wal.h"
 #include "lib/history/digest.h"
 #include "lib/history/versions.h"
 #include "tests/unit/past_model.h"

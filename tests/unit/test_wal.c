@@ -12,9 +12,9 @@
 
 #include <cmocka.h>
 
-#include "core/buf.h"
-#include "core/error.h"
-#include "core/wal.h"
+#include "lib/base/buf.h"
+#include "lib/base/error.h"
+#include "lib/format/wal.h"
 
 /* ---- Fixture: a WAL with its index, written by SQLite ------------------------------- */
 

@@ -9,9 +9,9 @@
 
 #include <cmocka.h>
 
-#include "core/buf.h"
-#include "core/error.h"
-#include "core/wire.h"
+#include "lib/base/buf.h"
+#include "lib/base/error.h"
+#include "lib/wire/wire.h"
 
 /* ---- Fixture: a message of each type, all fields filled ----------------------------- */
 

@@ -12,7 +12,7 @@
 
 #include "tests/bench/harness.h"
 #include "tests/bench/peers/client.h"
-#include "core/error.h"
+#include "lib/base/error.h"
 
 #define BUSY_MS 10000
 
