@@ -35,8 +35,8 @@ include ext/local.mk
 include sql/local.mk
 include daemon/http/page/local.mk
 include daemon/local.mk
-include attack/local.mk
-include runner/local.mk
+include cli/attack/local.mk
+include cli/run/local.mk
 include cli/local.mk
 include packaging/npm/local.mk
 include doc/local.mk

@@ -128,7 +128,7 @@ enum {
     ARG_MERGE = 1ull << 55,
     ARG_SKIP = 1ull << 56,
     ARG_STEP = 1ull << 57,
-    ARG_LOAD = 1ull << 58, /* these five are in attack/load_args.c */
+    ARG_LOAD = 1ull << 58, /* these five are in cli/attack/load_args.c */
     ARG_OPERATIONS = 1ull << 59,
     ARG_BURST = 1ull << 60,
     ARG_FAULTS = 1ull << 61,

@@ -1,7 +1,7 @@
 /* flotilla verify: do all nodes hold the same data, was a recorded history
  * possible, are these files equal?
  *
- * The nodes are verify_nodes.c's business, the judging of histories attack/history/'s;
+ * The nodes are verify_nodes.c's business, the judging of histories cli/checker/'s;
  * here it is asked and told. What was found in files is a list of verdicts: one
  * per checker, one for the databases. A further source of verdicts adds itself
  * to the list in verify_files(). */
@@ -17,7 +17,7 @@
 #include "cli/verify_integrity.h"
 #include "cli/verify_nodes.h"
 #include "lib/base/error.h"
-#include "attack/history/check.h"
+#include "cli/checker/check.h"
 
 #define PARTS_MAX 64u /* files in one list */
 

@@ -84,7 +84,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/roster.c cli/roster.h \
     cli/sickness.c cli/sickness.h cli/warnings.c cli/warnings.h \
     cli/watch_text.c cli/watch_text.h
-cli_flotilla_LDADD = lib/btree/libbtree.a attack/history/libhistory.a lib/dialect/libdialect.a $(TRUST_LIBS) \
+cli_flotilla_LDADD = lib/btree/libbtree.a cli/checker/libhistory.a lib/dialect/libdialect.a $(TRUST_LIBS) \
     $(ARCHIVE_LIBS) $(JANSSON_LIBS) $(CONFIG_LIBS) $(CORE_LIBS) $(EDIT_LIBS) -lpthread
 
 # The unit as a string, for machines on which no package has installed it.

@@ -1,5 +1,5 @@
 /* Starting, ending and asking flotilla-faultproxy; see proxy.h. Its commands
- * are at the head of attack/proxy/faultproxy.c. */
+ * are at the head of cli/attack/proxy/faultproxy.c. */
 #include "cli/proxy.h"
 
 #include <errno.h>
@@ -182,7 +182,7 @@ static void say_why_not(const struct layout *l)
 
 int proxy_start(const struct layout *l)
 {
-    static const char *const folders[] = {"../attack/proxy", ".", "../libexec/flotilla", NULL};
+    static const char *const folders[] = {"../cli/attack/proxy", ".", "../libexec/flotilla", NULL};
     uint64_t deadline = now_ms() + READY_MS;
     char program[PATH_MAX];
     long long ignored;

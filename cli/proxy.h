@@ -1,4 +1,4 @@
-/* flotilla-faultproxy (attack/proxy/faultproxy.c), which stands between the nodes of a
+/* flotilla-faultproxy (cli/attack/proxy/faultproxy.c), which stands between the nodes of a
  * cluster that was started with --proxied.
  *
  *   DIR/proxy.sock   its control socket

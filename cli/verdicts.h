@@ -1,11 +1,11 @@
-/* A list of verdicts (attack/history/check.h), and how it is shown: 'verify', and 'load'
+/* A list of verdicts (cli/checker/check.h), and how it is shown: 'verify', and 'load'
  * and 'chaos' at their end. */
 #ifndef FLOTILLA_VERDICTS_H
 #define FLOTILLA_VERDICTS_H
 
 #include <jansson.h>
 
-#include "attack/history/check.h"
+#include "cli/checker/check.h"
 
 #define VERDICTS_MAX 16u
 

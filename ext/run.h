@@ -1,4 +1,4 @@
-/* What the extension does for `flotilla run` (runner/run.h).
+/* What the extension does for `flotilla run` (cli/run/run.h).
  *
  * A program that was started in this way knows nothing of the cluster, so two rules are added
  * while RUN_VARIABLE is set:

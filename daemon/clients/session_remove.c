@@ -1,5 +1,5 @@
 /* Orders that remove a database: flotilla_drop(), and the two steps by which a program under
- * `flotilla run` deletes one (runner/agent.h). For these, the client holds the write lock:
+ * `flotilla run` deletes one (cli/run/agent.h). For these, the client holds the write lock:
  *
  *   keep     the database is built from the history, which proves that it can be restored. If that
  *            fails, its worker makes a kept copy

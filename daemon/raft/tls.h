@@ -18,7 +18,7 @@ extern const struct seal tls_seal; /* its state is a struct tls */
 
 /* peer: the node that has to be there; 0: any of the cluster. NULL: out of memory. The server
  * name in the first message is "nodeN.flotilla", with our own number: what stands between nodes
- * can tell them apart (attack/proxy). */
+ * can tell them apart (cli/attack/proxy). */
 struct tls *tls_new(const struct credentials *c, bool outgoing, uint32_t peer);
 
 /* The node that the other side's certificate is for, also if it was refused; 0: not known. */

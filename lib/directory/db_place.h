@@ -41,7 +41,7 @@ bool db_give_to_owner(const char *dir, const char *name);
 uint64_t db_inode(const char *path, const char *suffix);
 
 /* stat() with the size and time that the file has now. Under `flotilla run`, stat() itself counts the
- * commits in the WAL (runner/preload_stat.c). */
+ * commits in the WAL (cli/run/preload/preload_stat.c). */
 int db_stat(const char *path, struct stat *st);
 
 #endif

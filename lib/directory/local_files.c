@@ -183,7 +183,7 @@ static bool belongs_to_database(const struct walk *w, const struct folder *f, co
 
 static bool is_own(const struct folder *f, const char *file)
 {
-    if (fnmatch(".flotilla-??????", file, 0) == 0) { /* runner/agent_move.c */
+    if (fnmatch(".flotilla-??????", file, 0) == 0) { /* cli/run/agent_move.c */
         return true;
     }
     return f->depth == 0 && (db_node_file(file) || fnmatch("flotillad.*", file, 0) == 0 ||

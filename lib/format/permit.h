@@ -2,7 +2,7 @@
  *
  * The permit's path is in /proc, where only the runner's own user can open it. So a supervisor that is
  * root also listens on an abstract socket, and sends the descriptor to its own descendants
- * (runner/permit_server.h). Unlike a file, that admits no stranger and leaves nothing behind. Unlike an
+ * (cli/run/supervisor/permit_server.h). Unlike a file, that admits no stranger and leaves nothing behind. Unlike an
  * inherited descriptor, it also serves programs that close all of theirs. */
 #ifndef FLOTILLA_PERMIT_H
 #define FLOTILLA_PERMIT_H

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Chaos: client processes of several kinds on every node of a real cluster, while
 its processes, network and disks are broken at random; then everything heals,
-must converge, and what the clients recorded is judged (attack/history/check.h).
+must converge, and what the clients recorded is judged (cli/checker/check.h).
 
     chaos.py [--seconds 60] [--nodes 3] [--rtt MS] [--seed N] [--kinds a,b] [--verbose]
 

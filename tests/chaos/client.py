@@ -1,5 +1,5 @@
 """One client process of a chaos run: does one kind of operation after the other
-on one node and records each as attack/history/history.h wants it.
+on one node and records each as cli/checker/history.h wants it.
 
     python3 client.py '{"extension": …, "db": …, "workload": "lists", …}'
 

@@ -7,7 +7,7 @@
             self.proxy.command("heal")
             self.assert_hit("held_bytes")
 
-The rules and what each does to a TCP connection: the head of attack/proxy/faultproxy.c. The
+The rules and what each does to a TCP connection: the head of cli/attack/proxy/faultproxy.c. The
 nodes run with --members naming the proxy's ports and --listen their own; HTTP
 and the clients' sockets are not touched by it. The test's cluster is healed
 after each test.
@@ -21,7 +21,7 @@ import subprocess
 import harness
 from harness import wait_for
 
-PROXY = harness.BUILD / "attack/proxy/flotilla-faultproxy"
+PROXY = harness.BUILD / "cli/attack/proxy/flotilla-faultproxy"
 
 
 class FaultProxy:

@@ -49,6 +49,7 @@ BUILD = pathlib.Path(os.environ.get("TEST_BUILDDIR") or SOURCE).resolve()
 EXTENSION = BUILD / "ext" / "flotilla.so"
 DAEMON = pathlib.Path(suite.TSAN_BUILD or BUILD) / ("late" if suite.LATE else "daemon") / "flotillad"
 CLI = BUILD / "cli" / "flotilla"
+RUN_LIBRARY = BUILD / "cli/run/flotilla-run.so"
 # A Python built by hand often cannot load extensions; the system's own can.
 PYTHON = (sys.executable if hasattr(sqlite3.Connection, "enable_load_extension")
           else "/usr/bin/python3")

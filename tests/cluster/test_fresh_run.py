@@ -89,9 +89,11 @@ class TestFresh(Programs, faultproxy.PartitionTest):
     @unittest.skipUnless(os.geteuid() == 0, "changes its user")
     def test_a_user_who_may_only_read(self):
         base, node, writer = self.cluster.base, self.cluster[3], self.program(1)
-        for file in harness.CLI, harness.EXTENSION, harness.BUILD / "runner/flotilla-run.so", BUNDLED, STATIC:
+        for file in harness.CLI, harness.EXTENSION, BUNDLED, STATIC:
             (base / file.parent.name).mkdir(exist_ok=True)
             shutil.copy(file, base / file.parent.name)
+        (base / "cli/run").mkdir(exist_ok=True)
+        shutil.copy(harness.RUN_LIBRARY, base / "cli/run")
         for file in base, self.cluster.dir, node.dir:
             file.chmod(0o755)
         node.db(self.database).chmod(0o640)

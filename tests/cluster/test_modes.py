@@ -43,7 +43,7 @@ class TestModes(harness.ClusterTest):
     @classmethod
     def setUpClass(cls):
         base = public_directory()
-        for file in "cli/flotilla", "ext/flotilla.so", "runner/flotilla-run.so":
+        for file in "cli/flotilla", "ext/flotilla.so", "cli/run/flotilla-run.so":
             (base / file).parent.mkdir(mode=0o755)
             shutil.copy(harness.BUILD / file, base / file)
         cls.cluster = harness.Cluster(3, {"FLOTILLA_CLOSE_AFTER": "300ms"}, directory=base, by_hand=True)

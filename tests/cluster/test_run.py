@@ -434,9 +434,11 @@ class TestProcesses(RunTest):
     def test_it_needs_no_privilege_and_gives_none(self):
         self.make_table()
         base, node = self.cluster.base, self.cluster[1]
-        for file in harness.CLI, harness.EXTENSION, harness.BUILD / "runner/flotilla-run.so", STATIC:
+        for file in harness.CLI, harness.EXTENSION, STATIC:
             (base / file.parent.name).mkdir(exist_ok=True)
             shutil.copy(file, base / file.parent.name)
+        (base / "cli/run").mkdir(exist_ok=True)
+        shutil.copy(harness.RUN_LIBRARY, base / "cli/run")
         for file in base, self.cluster.dir, node.dir:
             file.chmod(0o755)
         user = ["setpriv", "--reuid=61002", "--regid=0", "--clear-groups"]

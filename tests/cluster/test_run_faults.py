@@ -229,7 +229,7 @@ class TestKilledInCommit(FaultTest):
         return p, supervisor
 
     def test_no_call_fails_before_the_kill_however_late_that_comes(self):
-        """A copy of the tether's anchor (runner/tether.h) delays the kill."""
+        """A copy of the tether's anchor (cli/run/supervisor/tether.h) delays the kill."""
         self.make_table()
         p, supervisor = self.start_in_background()
         p.open(self.cluster[1].db(self.database)).do(f"BEGIN; {INSERT}")

@@ -219,7 +219,7 @@ class TestGroup(LocalFilesTest):
 
     def test_a_member_of_the_group_with_a_private_folder(self):
         copy = self.cluster.base / "build"
-        for file in harness.CLI, harness.EXTENSION, harness.BUILD / "runner" / "flotilla-run.so":
+        for file in harness.CLI, harness.EXTENSION, harness.RUN_LIBRARY:
             target = copy / file.relative_to(harness.BUILD)
             target.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(file, target)

@@ -598,7 +598,7 @@ class TestUsers(SecureTest):
     def test_a_members_singleton_keeps_its_lease_without_the_daemon(self):
         """It may not read guest.key."""
         node, base = self.cluster.followers()[0], public_directory()
-        for file in "cli/flotilla", "ext/flotilla.so", "runner/flotilla-run.so":
+        for file in "cli/flotilla", "ext/flotilla.so", "cli/run/flotilla-run.so":
             (base / file).parent.mkdir(mode=0o755)
             shutil.copy(harness.BUILD / file, base / file)
         run = subprocess.Popen([base / "cli/flotilla", "run", "--singleton=members", "--dir", node.dir, "--", "sh",

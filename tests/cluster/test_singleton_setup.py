@@ -38,9 +38,11 @@ class TestDropsRoot(SetupTest):
     @classmethod
     def setUpClass(cls):
         base = public_directory()
-        for file in harness.CLI, harness.EXTENSION, harness.BUILD / "runner" / "flotilla-run.so", SHARED:
+        for file in harness.CLI, harness.EXTENSION, SHARED:
             (base / "build" / file.parent.name).mkdir(parents=True)
             shutil.copy(file, base / "build" / file.parent.name)
+        (base / "build/cli/run").mkdir()
+        shutil.copy(harness.RUN_LIBRARY, base / "build/cli/run")
         cls.cli, cls.shared = base / "build/cli/flotilla", base / "build/cluster" / SHARED.name
         cls.cluster = harness.Cluster(1, cls.env, directory=base)
         cls.drop = ["setpriv", f"--reuid={APPLICATION_ID}", f"--regid={APPLICATION_ID}", f"--groups={os.getegid()}"]

@@ -1,4 +1,4 @@
-/* Replaces runner/keeper.c, the supervisor and the program's process.
+/* Replaces cli/run/keeper.c, the supervisor and the program's process.
  *
  * The supervisor keeps its deadlines exactly, even while the runner is stopped. A program ignores every
  * other SIGTERM. It also outlives its runner's death until its SIGKILL deadline, because the leader
@@ -8,8 +8,8 @@
 #include <sys/wait.h>
 
 #include "cli/cli.h"
-#include "runner/descendants.h"
-#include "runner/input.h"
+#include "cli/run/descendants.h"
+#include "cli/run/input.h"
 #include "tests/sim/programs.h"
 
 struct runner *newest_runner;
@@ -47,7 +47,7 @@ bool runner_supervise(struct runner *r)
     return r->runs;
 }
 
-/* ---- runner/keeper.h --------------------------------------------------------------------- */
+/* ---- cli/run/keeper.h --------------------------------------------------------------------- */
 
 static struct runner *runner_of(const struct keeper *k)
 {
@@ -118,7 +118,7 @@ int keeper_end(const struct keeper *k)
     return k->page->status;
 }
 
-/* ---- runner/input.h ---------------------------------------------------------------------- */
+/* ---- cli/run/input.h ---------------------------------------------------------------------- */
 
 int descendants_signal(int signal)
 {

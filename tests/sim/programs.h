@@ -1,12 +1,12 @@
 /* Programs with a lease (lib/format/program.h), which --programs adds to a seed.
  *
- *   keeper.c   the processes of one runner, around the real runner/singleton.c
+ *   keeper.c   the processes of one runner, around the real cli/run/singleton.c
  *   runners.c  which runners there are, their faults, and who writes under their leases
  *   leases.c   the invariants */
 #ifndef FLOTILLA_SIM_PROGRAMS_H
 #define FLOTILLA_SIM_PROGRAMS_H
 
-#include "runner/keeper.h"
+#include "cli/run/keeper.h"
 #include "tests/sim/sim.h"
 
 /* One `flotilla run`, with its supervisor and its program. */

@@ -156,8 +156,8 @@ tests_unit_test_watch_SOURCES = tests/unit/test_watch.c \
     cli/layout.c cli/local_socket.c \
     cli/snapshot.c cli/status_programs.c cli/text.c cli/trusted.c cli/watch_text.c
 
-tests_unit_test_history_LDADD = attack/history/libhistory.a $(LDADD)
-tests_unit_test_history_random_LDADD = attack/history/libhistory.a $(LDADD)
+tests_unit_test_history_LDADD = cli/checker/libhistory.a $(LDADD)
+tests_unit_test_history_random_LDADD = cli/checker/libhistory.a $(LDADD)
 tests_unit_test_faults_LDFLAGS = $(AM_LDFLAGS) \
     $(wrap)malloc $(wrap)calloc $(wrap)realloc $(wrap)posix_fallocate \
     $(wrap)mmap $(wrap)mremap $(wrap)pwrite $(wrap)ftruncate $(wrap)fsync \

@@ -12,7 +12,7 @@
 #include <cmocka.h>
 #include <sqlite3.h>
 
-#include "attack/history/check.h"
+#include "cli/checker/check.h"
 #include "lib/base/mem.h"
 #include "lib/base/error.h"
 

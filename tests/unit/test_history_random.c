@@ -23,7 +23,7 @@
 
 #include <cmocka.h>
 
-#include "attack/history/check.h"
+#include "cli/checker/check.h"
 #include "lib/base/mem.h"
 #include "lib/base/error.h"
 #include "tests/unit/effort.h"
