@@ -6,7 +6,7 @@
 #include <sys/file.h>
 #include <unistd.h>
 
-#include "cli/import.h"
+#include "cli/import_node.h"
 #include "cli/layout.h"
 #include "cli/own_node.h"
 #include "lib/base/dirfile.h"

@@ -1,4 +1,4 @@
-/* The node of this machine that an import goes through; see import.h.
+/* The node of this machine that an import goes through; see import_node.h.
  *
  * --dir names a place: a cluster's directory or a node's own. Without it, the first that is there
  * is taken, as in targets.h. Addresses (of --nodes, FLOTILLA_NODES or a configuration file) name no
@@ -10,7 +10,7 @@
 
 #include "cli/copied.h"
 #include "cli/databases.h"
-#include "cli/import.h"
+#include "cli/import_node.h"
 #include "cli/layout.h"
 #include "cli/own_node.h"
 #include "lib/wire/client.h"

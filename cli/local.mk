@@ -42,7 +42,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/cmd_watch.c \
     cli/fetch.c cli/fetch.h \
     cli/files.c cli/files.h \
-    cli/import_copy.c cli/import_node.c cli/import_run.c \
+    cli/import_copy.c cli/import_node.c cli/import_node.h cli/import_run.c \
     cli/import_show.c cli/import_source.c cli/import.h \
     cli/large_text.c cli/large_text.h \
     cli/layout.c cli/layout.h \
