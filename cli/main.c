@@ -9,8 +9,8 @@
 #include <curl/curl.h>
 #include <sodium.h>
 
-#include "cli/cli.h"
-#include "cli/own_sqlite.h"
+#include "cli/base/cli.h"
+#include "cli/base/own_sqlite.h"
 #include "lib/trust/invitation.h"
 #include "version.h"
 

@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "cli/attack/load.h"
-#include "cli/process.h"
+#include "cli/base/process.h"
 
 #define POLL_MS 50
 

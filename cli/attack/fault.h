@@ -31,8 +31,8 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "cli/layout.h"
-#include "cli/targets.h"
+#include "cli/base/layout.h"
+#include "cli/base/targets.h"
 
 #define FAULTS_MAX 4096u /* of one run */
 

@@ -7,9 +7,9 @@
 #include <unistd.h>
 
 #include "cli/attack/fault.h"
-#include "cli/fetch.h"
-#include "cli/process.h"
-#include "cli/proxy.h"
+#include "cli/base/fetch.h"
+#include "cli/base/process.h"
+#include "cli/cluster/proxy.h"
 #include "lib/base/process_state.h"
 
 #define GONE_MS 40000   /* a process to end: draining takes a while */

@@ -25,9 +25,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "cli/fetch.h"
-#include "cli/process.h"
-#include "cli/progress.h"
+#include "cli/base/fetch.h"
+#include "cli/base/process.h"
+#include "cli/base/progress.h"
 
 #define READY_MS 60000  /* clients opening their databases */
 #define POLL_MS 20

@@ -33,9 +33,9 @@
 #define FLOTILLA_CLI_LOAD_H
 
 #include "cli/attack/fault.h"
-#include "cli/layout.h"
-#include "cli/targets.h"
-#include "cli/verdicts.h"
+#include "cli/base/layout.h"
+#include "cli/base/targets.h"
+#include "cli/verify/verdicts.h"
 
 #define LOAD_CLIENTS_MAX 128u
 #define LOAD_OPS_MAX 400000u /* of one run: all are kept, and judged */

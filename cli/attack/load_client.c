@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 #include "cli/attack/load.h"
-#include "cli/process.h"
+#include "cli/base/process.h"
 #include "lib/base/clock.h"
 
 #define NAP_MS 1

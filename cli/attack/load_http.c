@@ -27,7 +27,7 @@
 #include <string.h>
 
 #include "cli/attack/load.h"
-#include "cli/fetch.h"
+#include "cli/base/fetch.h"
 #include "lib/base/clock.h"
 
 #define AGAIN_MS 50

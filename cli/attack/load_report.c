@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "cli/attack/load.h"
-#include "cli/fetch.h"
+#include "cli/base/fetch.h"
 
 #define CODES_MAX 8
 

@@ -21,7 +21,7 @@
 #include <unistd.h>
 
 #include "cli/attack/load.h"
-#include "cli/process.h"
+#include "cli/base/process.h"
 #include "lib/base/error.h"
 
 #define RESOLVE_MS 20000

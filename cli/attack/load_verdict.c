@@ -24,8 +24,8 @@
 #include <string.h>
 
 #include "cli/attack/load.h"
-#include "cli/fetch.h"
-#include "cli/files.h"
+#include "cli/base/fetch.h"
+#include "cli/base/files.h"
 #include "lib/base/error.h"
 
 #define POLL_MS 100

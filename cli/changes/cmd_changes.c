@@ -5,7 +5,7 @@
 
 #include "cli/changes/consumer.h"
 #include "cli/changes/show.h"
-#include "cli/databases.h"
+#include "cli/base/databases.h"
 
 static const char usage[] =
     "usage: flotilla changes DB [--from TXID] [--to TXID] [--table NAME] [--follow]\n"

@@ -5,9 +5,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cli/databases.h"
-#include "cli/local_socket.h"
-#include "cli/login.h"
+#include "cli/base/databases.h"
+#include "cli/base/local_socket.h"
+#include "cli/base/login.h"
 #include "lib/base/buf.h"
 #include "lib/base/error.h"
 

@@ -5,7 +5,7 @@
 #ifndef FLOTILLA_CLI_CONSUMER_H
 #define FLOTILLA_CLI_CONSUMER_H
 
-#include "cli/targets.h"
+#include "cli/base/targets.h"
 
 #define CONSUMER_TIMEOUT_S 30
 #define CONSUMER_CURSOR_BYTES 128

@@ -9,8 +9,8 @@
 
 #include "cli/changes/consumer.h"
 #include "cli/changes/show.h"
-#include "cli/databases.h"
-#include "cli/history.h"
+#include "cli/base/databases.h"
+#include "cli/backup/history.h"
 
 #define WINDOW_MIN 64
 #define WINDOW_MAX 65536

@@ -9,9 +9,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "cli/cli.h"
-#include "cli/import.h"
-#include "cli/process.h"
+#include "cli/base/cli.h"
+#include "cli/backup/import.h"
+#include "cli/base/process.h"
 #include "lib/replica/fence.h"
 #include "lib/directory/newfile.h"
 #include "lib/format/permit.h"

@@ -18,9 +18,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "cli/cli.h"
-#include "cli/files.h"
-#include "cli/import.h"
+#include "cli/base/cli.h"
+#include "cli/base/files.h"
+#include "cli/backup/import.h"
 #include "lib/directory/db_place.h"
 #include "lib/base/error.h"
 #include "lib/base/fileio.h"

@@ -7,8 +7,8 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
-#include "cli/cli.h"
-#include "cli/files.h"
+#include "cli/base/cli.h"
+#include "cli/base/files.h"
 #include "lib/directory/db_place.h"
 #include "lib/base/error.h"
 #include "lib/wire/moment_ask.h"

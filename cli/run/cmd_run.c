@@ -7,9 +7,9 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 
-#include "cli/import.h"
-#include "cli/own_node.h"
-#include "cli/process.h"
+#include "cli/backup/import.h"
+#include "cli/base/own_node.h"
+#include "cli/base/process.h"
 #include "lib/base/sibling.h"
 #include "ext/run.h"
 #include "cli/run/run.h"

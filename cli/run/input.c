@@ -11,7 +11,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "cli/cli.h"
+#include "cli/base/cli.h"
 
 #define INPUTS_MAX 16 /* further ones are not watched */
 #define BY_NUMBER "/dev/fd/"

@@ -12,7 +12,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "cli/cli.h"
+#include "cli/base/cli.h"
 #include "cli/run/checker.h"
 #include "cli/run/descendants.h"
 #include "cli/run/input.h"

@@ -5,7 +5,7 @@
 #include <string.h>
 #include <sys/random.h>
 
-#include "cli/cli.h"
+#include "cli/base/cli.h"
 #include "lib/base/error.h"
 #include "lib/directory/home_record.h"
 #include "ext/run.h"

@@ -14,7 +14,7 @@
 #include <string.h>
 #include <sys/wait.h>
 
-#include "cli/cli.h"
+#include "cli/base/cli.h"
 #include "lib/base/error.h"
 #include "cli/run/catch_up.h"
 #include "cli/run/checker.h"

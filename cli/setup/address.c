@@ -9,8 +9,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cli/layout.h"
-#include "cli/route.h"
+#include "cli/base/layout.h"
+#include "cli/base/route.h"
 #include "cli/setup/setup.h"
 #include "lib/base/error.h"
 

@@ -10,9 +10,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cli/copied.h"
-#include "cli/own_node.h"
-#include "cli/process.h"
+#include "cli/base/copied.h"
+#include "cli/base/own_node.h"
+#include "cli/base/process.h"
 #include "cli/setup/setup.h"
 #include "lib/base/db_name.h"
 #include "lib/directory/db_place.h"

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "cli/setup/setup.h"
-#include "cli/start.h"
+#include "cli/cluster/start.h"
 #include "lib/base/error.h"
 #include "lib/trust/bundle.h"
 #include "lib/trust/issue.h"

@@ -5,14 +5,14 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "cli/authority.h"
-#include "cli/copied.h"
-#include "cli/login.h"
-#include "cli/own_node.h"
-#include "cli/record.h"
-#include "cli/revoke.h"
+#include "cli/base/authority.h"
+#include "cli/base/copied.h"
+#include "cli/base/login.h"
+#include "cli/base/own_node.h"
+#include "cli/trust/record.h"
+#include "cli/trust/revoke.h"
 #include "cli/setup/setup.h"
-#include "cli/trusted.h"
+#include "cli/base/trusted.h"
 #include "lib/base/error.h"
 #include "lib/trust/pem.h"
 

@@ -11,9 +11,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cli/leader.h"
+#include "cli/base/leader.h"
 #include "cli/setup/setup.h"
-#include "cli/warnings.h"
+#include "cli/status/warnings.h"
 #include "lib/base/error.h"
 #include "lib/trust/issue.h"
 

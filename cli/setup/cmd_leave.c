@@ -11,14 +11,14 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cli/import.h"
-#include "cli/leader.h"
-#include "cli/login.h"
-#include "cli/own_node.h"
-#include "cli/process.h"
+#include "cli/backup/import.h"
+#include "cli/base/leader.h"
+#include "cli/base/login.h"
+#include "cli/base/own_node.h"
+#include "cli/base/process.h"
 #include "cli/setup/setup.h"
-#include "cli/targets.h"
-#include "cli/trusted.h"
+#include "cli/base/targets.h"
+#include "cli/base/trusted.h"
 #include "lib/base/db_name.h"
 #include "lib/directory/home_record.h"
 #include "lib/base/moment.h"

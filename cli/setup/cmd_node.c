@@ -1,7 +1,7 @@
 /* `flotilla cluster start` and `stop` for the directory of one node, as `init --dir` and `join --dir` make it. */
 #include <stdlib.h>
 
-#include "cli/process.h"
+#include "cli/base/process.h"
 #include "cli/setup/setup.h"
 
 #define START_S 30

@@ -8,12 +8,12 @@
 #include <sys/file.h>
 #include <unistd.h>
 
-#include "cli/authority.h"
-#include "cli/files.h"
-#include "cli/login.h"
-#include "cli/process.h"
+#include "cli/base/authority.h"
+#include "cli/base/files.h"
+#include "cli/base/login.h"
+#include "cli/base/process.h"
 #include "cli/setup/setup.h"
-#include "cli/trusted.h"
+#include "cli/base/trusted.h"
 #include "lib/base/db_name.h"
 #include "lib/base/dirfile.h"
 #include "lib/base/error.h"

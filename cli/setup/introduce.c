@@ -8,9 +8,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "cli/fetch.h"
-#include "cli/files.h"
-#include "cli/login.h"
+#include "cli/base/fetch.h"
+#include "cli/base/files.h"
+#include "cli/base/login.h"
 #include "cli/setup/setup.h"
 #include "lib/base/textfile.h"
 

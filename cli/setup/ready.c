@@ -2,8 +2,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cli/own_node.h"
-#include "cli/process.h"
+#include "cli/base/own_node.h"
+#include "cli/base/process.h"
 #include "cli/setup/setup.h"
 #include "lib/directory/home_record.h"
 

@@ -8,12 +8,12 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "cli/fetch.h"
-#include "cli/files.h"
-#include "cli/process.h"
+#include "cli/base/fetch.h"
+#include "cli/base/files.h"
+#include "cli/base/process.h"
 #include "cli/setup/setup.h"
 #include "cli/setup/unit.h" /* made from doc/flotillad.service, see cli/local.mk */
-#include "cli/trusted.h"
+#include "cli/base/trusted.h"
 #include "lib/base/dirfile.h"
 
 #define USER "flotilla"

@@ -8,10 +8,10 @@
 #include <unistd.h>
 
 #include "lib/archive/age_keys.h"
-#include "cli/files.h"
-#include "cli/own_node.h"
+#include "cli/base/files.h"
+#include "cli/base/own_node.h"
 #include "cli/setup/setup.h"
-#include "cli/trusted.h"
+#include "cli/base/trusted.h"
 #include "lib/base/textfile.h"
 #include "lib/base/units.h"
 

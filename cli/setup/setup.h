@@ -17,8 +17,8 @@
 
 #include <sys/stat.h>
 
-#include "cli/cli.h"
-#include "cli/fetch.h"
+#include "cli/base/cli.h"
+#include "cli/base/fetch.h"
 #include "lib/wire/address.h"
 #include "lib/directory/nodefile.h"
 #include "lib/trust/invitation.h"

@@ -4,7 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cli/databases.h"
+#include "cli/base/databases.h"
 #include "cli/sql/sql.h"
 
 #define ANSWER_MS 20000L /* more than a node needs beyond a statement's own time */

@@ -9,9 +9,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cli/at.h"
-#include "cli/databases.h"
-#include "cli/login.h"
+#include "cli/base/at.h"
+#include "cli/base/databases.h"
+#include "cli/base/login.h"
 #include "cli/sql/sql.h"
 #include "lib/wire/wire.h"
 

@@ -11,7 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "cli/files.h"
+#include "cli/base/files.h"
 #include "cli/sql/sql.h"
 #include "lib/base/error.h"
 #include "lib/base/fileio.h"

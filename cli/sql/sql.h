@@ -18,7 +18,7 @@
 #include <jansson.h>
 
 #include "cli/sql/split.h"
-#include "cli/targets.h"
+#include "cli/base/targets.h"
 #include "lib/base/buf.h"
 #include "lib/base/json_text.h"
 #include "lib/base/moment.h"

@@ -8,11 +8,11 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cli/databases.h"
-#include "cli/files.h"
-#include "cli/import.h"
-#include "cli/own_sqlite.h"
-#include "cli/process.h"
+#include "cli/base/databases.h"
+#include "cli/base/files.h"
+#include "cli/backup/import.h"
+#include "cli/base/own_sqlite.h"
+#include "cli/base/process.h"
 #include "cli/undo/undo.h"
 #include "lib/dialect/library.h"
 

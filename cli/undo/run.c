@@ -5,7 +5,7 @@
 #include <search.h>
 #include <stdlib.h>
 
-#include "cli/import.h"
+#include "cli/backup/import.h"
 #include "cli/undo/undo.h"
 #include "lib/base/error.h"
 

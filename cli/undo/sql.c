@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cli/import.h"
+#include "cli/backup/import.h"
 #include "cli/undo/undo.h"
 
 static json_t *append(json_t *array, json_t *v)

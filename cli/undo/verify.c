@@ -8,7 +8,7 @@
  *
  * Where the history has no proof, an SQLite that the settings name is taken to be the application's. The static
  * functions return the reason for doubt, or NULL. */
-#include "cli/import.h"
+#include "cli/backup/import.h"
 #include "cli/undo/undo.h"
 #include "lib/dialect/library.h"
 #include "lib/dialect/term.h"

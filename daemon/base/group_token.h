@@ -1,6 +1,6 @@
 /* GROUP_TOKEN_FILE lets the group of a node's directory see the status of the other nodes, also
  * while this daemon is down. Its first line is a token of the role monitor; the certificates of the
- * authorities follow. cli/login.c reads it. */
+ * authorities follow. cli/base/login.c reads it. */
 #ifndef FLOTILLA_GROUP_TOKEN_H
 #define FLOTILLA_GROUP_TOKEN_H
 

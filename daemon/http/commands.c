@@ -26,7 +26,7 @@ void site_find(struct site *site, const char *dir, uint32_t id)
     snprintf(path, sizeof path, "%s/flotillad.conf", site->dir);
     site->is_plain_process = site->has_authority && !site->has_systemd && access(path, F_OK) == 0;
     last = strrchr(site->dir, '/');
-    snprintf(name, sizeof name, "/node%" PRIu32, id); /* cli/layout.h */
+    snprintf(name, sizeof name, "/node%" PRIu32, id); /* cli/base/layout.h */
     snprintf(path, sizeof path, "%s/../cluster.json", site->dir);
     if (last != NULL && strcmp(last, name) == 0 && access(path, F_OK) == 0) {
         memcpy(site->cluster, site->dir, (size_t)(last - site->dir));

@@ -1,4 +1,4 @@
-/* A node's side of `flotilla cert rotate` (cli/cert_rotate.c).
+/* A node's side of `flotilla cert rotate` (cli/trust/cert_rotate.c).
  *
  *   GET /_raft/rotation                  the fingerprints of its authorities, and the names of recorded tokens
  *   POST /_raft/rotation?step=N&to=HEX   begin a step; the first has the new authority in X-Flotilla-Authority

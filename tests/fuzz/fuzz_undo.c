@@ -5,7 +5,7 @@
  *  - the terms of a statement lie within it
  *  - the result is the same however the stream is cut
  *  - a terminal obeys nothing in the rows that are shown */
-#include "cli/import.h"
+#include "cli/backup/import.h"
 #include "cli/undo/undo.h"
 #include "lib/base/plain_text.h"
 #include "lib/dialect/term.h"

@@ -37,9 +37,9 @@ check_PROGRAMS += $(FUZZ_TARGETS)
 
 REPLAY = tests/fuzz/replay.c tests/fuzz/fuzz.h
 FUZZ_FIXTURE = tests/fuzz/fixture.c tests/fuzz/fixture.h
-FUZZ_PROMPT = cli/text.c cli/sql/cell.c cli/sql/csv.c cli/sql/file.c cli/sql/load.c cli/sql/sheet.c cli/sql/split.c \
+FUZZ_PROMPT = cli/base/text.c cli/sql/cell.c cli/sql/csv.c cli/sql/file.c cli/sql/load.c cli/sql/sheet.c cli/sql/split.c \
     cli/sql/text.c
-FUZZ_UNDO = cli/fetch.c cli/local_socket.c cli/changes/show.c $(undo_sources)
+FUZZ_UNDO = cli/base/fetch.c cli/base/local_socket.c cli/changes/show.c $(undo_sources)
 tests_fuzz_fuzz_access_SOURCES = tests/fuzz/fuzz_access.c $(REPLAY)
 tests_fuzz_fuzz_age_SOURCES = tests/fuzz/fuzz_age.c $(REPLAY)
 tests_fuzz_fuzz_cursor_SOURCES = tests/fuzz/fuzz_cursor.c $(REPLAY)
@@ -69,7 +69,7 @@ tests_fuzz_fuzz_secure_SOURCES = tests/fuzz/fuzz_secure.c $(REPLAY)
 tests_fuzz_fuzz_session_SOURCES = tests/fuzz/fuzz_session.c $(REPLAY)
 tests_fuzz_fuzz_name_SOURCES = tests/fuzz/fuzz_name.c $(REPLAY)
 tests_fuzz_fuzz_settings_SOURCES = tests/fuzz/fuzz_settings.c $(REPLAY)
-tests_fuzz_fuzz_undo_SOURCES = tests/fuzz/fuzz_undo.c $(FUZZ_UNDO) cli/text.c cli/sql/text.c $(REPLAY)
+tests_fuzz_fuzz_undo_SOURCES = tests/fuzz/fuzz_undo.c $(FUZZ_UNDO) cli/base/text.c cli/sql/text.c $(REPLAY)
 tests_fuzz_fuzz_units_SOURCES = tests/fuzz/fuzz_units.c $(REPLAY)
 tests_fuzz_fuzz_wal_SOURCES = tests/fuzz/fuzz_wal.c $(REPLAY) $(FUZZ_FIXTURE)
 tests_fuzz_fuzz_wire_SOURCES = tests/fuzz/fuzz_wire.c $(REPLAY)

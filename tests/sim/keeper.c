@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <sys/wait.h>
 
-#include "cli/cli.h"
+#include "cli/base/cli.h"
 #include "cli/run/descendants.h"
 #include "cli/run/input.h"
 #include "tests/sim/programs.h"
@@ -133,7 +133,7 @@ bool input_ends_runner(struct keeper *k, bool was_stopped)
     return false;
 }
 
-/* ---- cli/cli.h --------------------------------------------------------------------------- */
+/* ---- cli/base/cli.h --------------------------------------------------------------------------- */
 
 /* The arguments may contain the directory, whose name differs when a seed is replayed. */
 void complain(const char *fmt, ...)

@@ -150,11 +150,11 @@ tests_unit_test_resync_SOURCES = tests/unit/test_resync.c \
 tests_unit_test_parcel_replicate_SOURCES = tests/unit/test_parcel_replicate.c \
     tests/unit/fake_worker.c tests/unit/fake_worker.h
 tests_unit_test_page_compare_SOURCES = tests/unit/test_page_compare.c \
-    cli/page_compare.c cli/text.c
+    cli/verify/page_compare.c cli/base/text.c
 tests_unit_test_watch_SOURCES = tests/unit/test_watch.c \
-    cli/authority.c cli/databases.c cli/fetch.c cli/files.c cli/large_text.c cli/login.c cli/route.c \
-    cli/layout.c cli/local_socket.c \
-    cli/snapshot.c cli/status_programs.c cli/text.c cli/trusted.c cli/watch_text.c
+    cli/base/authority.c cli/base/databases.c cli/base/fetch.c cli/base/files.c cli/status/large_text.c cli/base/login.c cli/base/route.c \
+    cli/base/layout.c cli/base/local_socket.c \
+    cli/status/snapshot.c cli/status/status_programs.c cli/base/text.c cli/base/trusted.c cli/status/watch_text.c
 
 tests_unit_test_history_LDADD = cli/checker/libhistory.a $(LDADD)
 tests_unit_test_history_random_LDADD = cli/checker/libhistory.a $(LDADD)

@@ -1,4 +1,4 @@
-/* Comparing the pages of several nodes by what they send: cli/page_compare.c
+/* Comparing the pages of several nodes by what they send: cli/verify/page_compare.c
  * against all of it held in memory and compared at once. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "cli/page_compare.h"
+#include "cli/verify/page_compare.h"
 
 /* ---- Helpers ------------------------------------------------------------- */
 

@@ -1,5 +1,5 @@
 /* What flotilla watch shows and notices, from two moments of a cluster to text:
- * cli/snapshot.c and cli/watch_text.c. No node is asked. */
+ * cli/status/snapshot.c and cli/status/watch_text.c. No node is asked. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,9 +10,9 @@
 
 #include <cmocka.h>
 
-#include "cli/cli.h"
-#include "cli/fetch.h"
-#include "cli/watch_text.h"
+#include "cli/base/cli.h"
+#include "cli/base/fetch.h"
+#include "cli/status/watch_text.h"
 
 /* ---- Fixture ------------------------------------------------------------- */
 

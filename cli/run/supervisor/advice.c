@@ -2,7 +2,7 @@
 
 #include <stdatomic.h>
 
-#include "cli/cli.h"
+#include "cli/base/cli.h"
 #include "lib/format/posfile.h"
 
 #define REMEMBERED 251

@@ -12,7 +12,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "cli/cli.h"
+#include "cli/base/cli.h"
 
 #if defined __x86_64__
 #define ARCH AUDIT_ARCH_X86_64

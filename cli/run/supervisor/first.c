@@ -22,7 +22,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "cli/cli.h"
+#include "cli/base/cli.h"
 #include "lib/base/buf.h"
 #include "cli/run/supervisor/advice.h"
 #include "cli/run/supervisor/session.h"

@@ -15,7 +15,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "cli/cli.h"
+#include "cli/base/cli.h"
 #include "lib/base/process_state.h"
 #include "cli/run/supervisor/session.h"
 

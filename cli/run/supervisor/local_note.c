@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <pthread.h>
 
-#include "cli/cli.h"
+#include "cli/base/cli.h"
 #include "lib/base/clock.h"
 #include "lib/base/plain_text.h"
 #include "cli/run/written.h"

@@ -16,7 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "cli/cli.h"
+#include "cli/base/cli.h"
 #include "lib/base/db_name.h"
 #include "lib/directory/db_place.h"
 #include "lib/format/posfile.h"

@@ -8,7 +8,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "cli/cli.h"
+#include "cli/base/cli.h"
 #include "lib/directory/db_place.h"
 #include "cli/run/supervisor/advice.h"
 

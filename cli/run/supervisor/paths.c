@@ -8,7 +8,7 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
-#include "cli/cli.h"
+#include "cli/base/cli.h"
 #include "lib/base/db_name.h"
 #include "lib/directory/db_place.h"
 #include "cli/run/file_op.h"

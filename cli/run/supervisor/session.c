@@ -9,7 +9,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "cli/cli.h"
+#include "cli/base/cli.h"
 #include "lib/base/db_name.h"
 #include "lib/directory/db_place.h"
 #include "lib/base/error.h"

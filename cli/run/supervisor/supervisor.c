@@ -9,7 +9,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "cli/process.h"
+#include "cli/base/process.h"
 #include "lib/base/sigbus.h"
 #include "cli/run/supervisor/advice.h"
 #include "cli/run/descendants.h"
