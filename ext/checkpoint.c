@@ -18,8 +18,8 @@
 
 #include "lib/base/error.h"
 #include "lib/format/wal.h"
-#include "ext/lock_impl.h"
-#include "ext/wait_limit.h"
+#include "ext/lock/lock_impl.h"
+#include "ext/lock/wait_limit.h"
 
 #define LOCK (SQLITE_SHM_LOCK | SQLITE_SHM_EXCLUSIVE)
 #define UNLOCK (SQLITE_SHM_UNLOCK | SQLITE_SHM_EXCLUSIVE)

@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 #include "lib/wire/wire.h"
-#include "ext/run.h"
+#include "ext/run/run.h"
 
 struct replicated;
 

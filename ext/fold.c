@@ -17,8 +17,8 @@
 #include "lib/base/error.h"
 #include "lib/format/wal.h"
 #include "ext/checkpoint.h"
-#include "ext/failover_impl.h"
-#include "ext/lock_impl.h"
+#include "ext/guest/failover_impl.h"
+#include "ext/lock/lock_impl.h"
 
 #define SILENCE_MS 2000 /* for a daemon that hangs, or for files that change hands */
 #define WORK_MS 30000   /* for one that says it is working, plus the time to copy the WAL */

@@ -19,7 +19,7 @@
  * whole, and unlocked. Other locks may be held by threads that the child does not
  * have: none is taken, nothing is allocated or freed. vfork(), posix_spawn() and
  * system() run none of this; their descriptors end with exec(). */
-#include "ext/failover_impl.h"
+#include "ext/guest/failover_impl.h"
 
 #include <pthread.h>
 #include <unistd.h>

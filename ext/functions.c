@@ -35,8 +35,8 @@
 #include "lib/wire/moment_ask.h"
 #include "lib/base/sql_token.h"
 #include "lib/format/wal.h"
-#include "ext/leader_link.h"
-#include "ext/lock_impl.h"
+#include "ext/guest/leader_link.h"
+#include "ext/lock/lock_impl.h"
 
 #define CALL_MS 5000
 #define AGAIN_MS 10

@@ -7,27 +7,27 @@
 sqliteextdir = $(libdir)/sqlite3
 sqliteext_PROGRAMS = ext/flotilla.so
 extension_sources = \
-    ext/wait_limit.c ext/wait_limit.h \
-    ext/commit.c ext/sqlite_private.c ext/vdbe.c ext/vdbe.h \
-    ext/create.c ext/create_adopt.c ext/create_lock.c ext/create_pages.c ext/create_wal.c \
+    ext/lock/wait_limit.c ext/lock/wait_limit.h \
+    ext/commit/commit.c ext/host/sqlite_private.c ext/host/vdbe.c ext/host/vdbe.h \
+    ext/create/create.c ext/create/create_adopt.c ext/create/create_lock.c ext/create/create_pages.c ext/create/create_wal.c \
     ext/flotilla.c ext/internal.h \
-    ext/fork.c ext/host_sqlite.c ext/host_sqlite.h \
-    ext/fresh.c ext/functions.c ext/changes.c \
-    ext/leader_link.c ext/leader_link.h ext/leader_link_connect.c ext/leader_link_impl.h \
-    ext/index.c ext/index.h ext/group_commit.c \
-    ext/careful.c ext/appends.c ext/updates.c \
-    ext/last_commit.c ext/rerun.c ext/statement.c \
-    ext/file_mutex.c ext/join.c \
-    ext/joint.c ext/joint.h \
-    ext/lock.c ext/lock_ahead.c ext/lock_impl.h \
-    ext/lock_attempt.c ext/lock_files.c ext/lock_read.c ext/lock_request.c ext/lock_reserve.c \
+    ext/fork.c ext/host/host_sqlite.c ext/host/host_sqlite.h \
+    ext/lock/fresh.c ext/functions.c ext/changes.c \
+    ext/guest/leader_link.c ext/guest/leader_link.h ext/guest/leader_link_connect.c ext/guest/leader_link_impl.h \
+    ext/index.c ext/index.h ext/commit/group_commit.c \
+    ext/commit/careful.c ext/commit/appends.c ext/commit/updates.c \
+    ext/commit/last_commit.c ext/commit/rerun.c ext/lock/statement.c \
+    ext/host/file_mutex.c ext/join.c \
+    ext/commit/joint.c ext/commit/joint.h \
+    ext/lock/lock.c ext/lock/lock_ahead.c ext/lock/lock_impl.h \
+    ext/lock/lock_attempt.c ext/lock/lock_files.c ext/lock/lock_read.c ext/lock/lock_request.c ext/lock/lock_reserve.c \
     ext/checkpoint.c ext/checkpoint.h ext/fold.c \
-    ext/options.c ext/page_check.c ext/page_check.h ext/pager.c \
+    ext/options.c ext/page_check.c ext/page_check.h ext/host/pager.c \
     ext/registry.c \
     ext/replicated.c \
-    ext/run.h ext/run_methods.c ext/run_rules.c ext/run_vfs.c \
-    ext/failover.c ext/failover.h ext/failover_commit.c ext/failover_impl.h \
-    ext/transaction.c ext/transaction.h \
+    ext/run/run.h ext/run/run_methods.c ext/run/run_rules.c ext/run/run_vfs.c \
+    ext/guest/failover.c ext/guest/failover.h ext/guest/failover_commit.c ext/guest/failover_impl.h \
+    ext/commit/transaction.c ext/commit/transaction.h \
     ext/vfs.c \
     ext/vtab.c \
     ext/walfile.c
@@ -36,7 +36,7 @@ extension_sources = \
 ext_flotilla_so_SOURCES = $(extension_sources) \
     $(core_sources)
 ext_flotilla_so_CPPFLAGS = $(AM_CPPFLAGS) \
-    -include $(srcdir)/ext/host_sqlite.h
+    -include $(srcdir)/ext/host/host_sqlite.h
 ext_flotilla_so_CFLAGS = $(AM_CFLAGS) -fPIC -fvisibility=hidden $(EXT_TLS)
 # SQLite unloads an extension whose loading failed; its VFS may be in use by then.
 ext_flotilla_so_LDFLAGS = $(AM_LDFLAGS) -shared $(EXT_NO_UNDEFINED) \

@@ -1,12 +1,12 @@
 /* The options of a replicated database, by PRAGMA and in its URI; and PRAGMAs that
  * would make it something else, which change nothing. */
-#include "ext/lock_impl.h"
+#include "ext/lock/lock_impl.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #include "lib/directory/home_record.h"
-#include "ext/wait_limit.h"
+#include "ext/lock/wait_limit.h"
 
 /* ---- Options ------------------------------------------------------------------------ */
 

@@ -16,7 +16,7 @@
 #include <string.h>
 
 #include "lib/base/error.h"
-#include "ext/wait_limit.h"
+#include "ext/lock/wait_limit.h"
 
 #define TABLE_CLIENT 0 /* not asked of the daemon */
 #define TABLE_MS 5000

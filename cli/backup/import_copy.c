@@ -3,7 +3,7 @@
  *
  *   1. a database that is not there yet is made, empty, with the file's page
  *      size. Its pages then go straight to the WAL, not through a temporary
- *      file as those of a first transaction do (ext/create.c)
+ *      file as those of a first transaction do (ext/create/create.c)
  *   2. the first step of SQLite's backup takes the write lock
  *   3. may it be written over: has the database a table? From here on nobody else can make
  *      one

@@ -17,7 +17,7 @@
 #include "lib/format/permit.h"
 #include "lib/base/process_state.h"
 #include "lib/format/wal.h"
-#include "ext/run.h"
+#include "ext/run/run.h"
 #include "cli/run/run.h"
 
 #define READERS_MS 500 /* for old snapshots to end, before a file is read */

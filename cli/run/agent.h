@@ -37,7 +37,7 @@ extern bool agent_has_changed;
 /* Says why the operation fails, and returns error. */
 int agent_refuse(int error, const char *path, const char *why);
 
-/* Before a change: does the caller still wait, and may it write (ext/run.h)? */
+/* Before a change: does the caller still wait, and may it write (ext/run/run.h)? */
 int agent_check_caller(void);
 
 /* The number of the caller's lease (lib/format/program.h) for that node's directory, or 0. */

@@ -11,7 +11,7 @@
 #include "cli/base/own_node.h"
 #include "cli/base/process.h"
 #include "lib/base/sibling.h"
-#include "ext/run.h"
+#include "ext/run/run.h"
 #include "cli/run/run.h"
 
 #define CHECK_BYTES_MAX 4096

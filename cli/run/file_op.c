@@ -15,7 +15,7 @@
 #include "lib/base/db_name.h"
 #include "lib/directory/db_place.h"
 #include "lib/base/plain_text.h"
-#include "ext/run.h"
+#include "ext/run/run.h"
 
 #define VANISHED_MAX (1u << 19) /* side files: those of 100,000 databases in one folder */
 

@@ -4,7 +4,7 @@
 
 #include <signal.h>
 
-#include "ext/run.h"
+#include "ext/run/run.h"
 #include "cli/run/run.h"
 
 #define PASS_ON SIGRTMIN /* to the supervisor; its value is a signal for the program */

@@ -16,7 +16,7 @@ runner_sources = $(file_op_sources) cli/run/supervisor/paths.c \
     cli/run/supervisor/session.c cli/run/supervisor/session.h cli/run/supervisor/supervisor.c cli/run/supervisor/tether.c cli/run/supervisor/tether.h \
     cli/run/catch_up.c cli/run/catch_up.h cli/run/descendants.c cli/run/descendants.h \
     cli/run/reporter.c cli/run/reporter.h cli/run/singleton.c \
-    ext/leader_link.c ext/leader_link_connect.c
+    ext/guest/leader_link.c ext/guest/leader_link_connect.c
 
 # Is loaded into programs that have no sanitizer.
 preloaddir = $(libexecdir)/flotilla

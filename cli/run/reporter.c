@@ -8,7 +8,7 @@
 #include "cli/base/cli.h"
 #include "lib/base/error.h"
 #include "lib/directory/home_record.h"
-#include "ext/run.h"
+#include "ext/run/run.h"
 #include "lib/trust/guest_keys.h"
 
 #define ANSWER_MS 500 /* two round trips: to the leader, and from there to a majority */

@@ -5,7 +5,7 @@
 
 #include "lib/wire/client.h"
 #include "lib/format/program.h"
-#include "ext/leader_link.h"
+#include "ext/guest/leader_link.h"
 #include "cli/run/run.h"
 
 struct reporter

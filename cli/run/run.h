@@ -9,7 +9,7 @@
  *
  *   extension   it uses the shared libsqlite3, and preload.c loads flotilla.so into that
  *   seccomp     it has a SQLite of its own. The supervisor opens that SQLite's files (names.c),
- *               and carries its locks and writes (files.c) to the extension (ext/run.h)
+ *               and carries its locks and writes (files.c) to the extension (ext/run/run.h)
  *
  * Either way, its deletes, renames and truncations apply to the cluster (file_op.h). */
 #ifndef FLOTILLA_RUNNER_RUN_H

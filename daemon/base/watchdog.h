@@ -1,7 +1,7 @@
 /* The watchdog: ends a daemon that hangs.
  *
  * A process that is stopped or stuck keeps its locks on the replicas, so that no
- * client can stand in for it (ext/failover.h), and only the kernel can take them
+ * client can stand in for it (ext/guest/failover.h), and only the kernel can take them
  * away. It does when the process ends. So a second process listens whether the
  * event loop turns, and kills the daemon when it does not for some seconds: from
  * then on that is a crash, which no application notices.

@@ -38,7 +38,7 @@
 #define LOOK_MS 500
 #define STUCK_LOOKS 4
 #define HOLDER_ALIVE_MS 10000 /* a guest does not read during its transaction, so ALIVEs pile up */
-#define GREET_MS 50 /* a guest waits 100 or 200 (ext/leader_link.h) */
+#define GREET_MS 50 /* a guest waits 100 or 200 (ext/guest/leader_link.h) */
 
 /* What a guest may wait for an answer to. */
 enum due { DUE_LOCK, DUE_READ, DUE_RESYNC, DUE_PROPOSAL, DUE_PARCEL, DUE_KINDS };

@@ -238,7 +238,7 @@ static bool is_silent(const struct leader *l, const struct peer *peer)
 }
 
 /* A process that hangs keeps its connections. Nobody waits that long for a lock that
- * lies with it; its client may claim it by another way (ext/failover.h). */
+ * lies with it; its client may claim it by another way (ext/guest/failover.h). */
 static void look_for_silence(struct leader *l, const struct peer *peer)
 {
     bool silent = is_silent(l, peer);

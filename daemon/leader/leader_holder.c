@@ -2,7 +2,7 @@
  *
  * WANTED makes a lease pass the lock on soon. As a *probe* it is answered, with HOLDER and whether that client is
  * writing. A request for a lock that is free is then refused. But it waits for a mere guess
- * (ext/lock_reserve.c), because a reader must not make a write fail. */
+ * (ext/lock/lock_reserve.c), because a reader must not make a write fail. */
 #include "daemon/leader/leader_impl.h"
 
 #include "lib/base/error.h"

@@ -1,4 +1,4 @@
-/* A joint commit is one transaction over several databases (ext/joint.h). Each part comes as a proposal of its
+/* A joint commit is one transaction over several databases (ext/commit/joint.h). Each part comes as a proposal of its
  * own, under its database's write lock. The leader keeps the parts in memory until it has all, checks each
  * once more, and appends them as one entry. So the log has all of them or none.
  *

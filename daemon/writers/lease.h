@@ -7,7 +7,7 @@
  *
  * While it is LENT, clients have the fence under one grant number, and the lease owns the replica.
  * The grant is for one turn (turn.h) alone, or it is shared: then the clients hand the fence on
- * among themselves (ext/group_commit.c), each writing behind the others' pending transactions.
+ * among themselves (ext/commit/group_commit.c), each writing behind the others' pending transactions.
  * Either way the lease commits what they write, by the rules of lib/replica/commit_rules.h.
  *
  * Turns are served in the order in which they came. The lease goes from one turn to the next

@@ -1,4 +1,4 @@
-/* How a process of a program with a lease finds its permit (ext/run.h).
+/* How a process of a program with a lease finds its permit (ext/run/run.h).
  *
  * The permit's path is in /proc, where only the runner's own user can open it. So a supervisor that is
  * root also listens on an abstract socket, and sends the descriptor to its own descendants

@@ -32,9 +32,9 @@
  *   published by   the client's SQLite               the driver, a batch at a time
  *
  * No I/O and no clock: the drivers have those. They are the daemon (daemon/writers/commit.c and
- * daemon/members/proposal.c) and a client without its daemon (ext/failover_commit.c). A client
+ * daemon/members/proposal.c) and a client without its daemon (ext/guest/failover_commit.c). A client
  * follows its own transaction by the same rules, with its daemon in the leader's place
- * (ext/commit.c). */
+ * (ext/commit/commit.c). */
 #ifndef FLOTILLA_COMMIT_RULES_H
 #define FLOTILLA_COMMIT_RULES_H
 

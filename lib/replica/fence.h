@@ -36,7 +36,7 @@ struct granted_files
     uint64_t database, wal; /* inodes */
 };
 
-/* What clients hand on that write one after the other (ext/group_commit.c).
+/* What clients hand on that write one after the other (ext/commit/group_commit.c).
  * What is atomic may be used by anybody at any time; the rest belongs to whoever has the
  * lock. */
 struct baton
@@ -62,7 +62,7 @@ struct baton
      * of 0.5.0 compares the first with uptime_ms(); a daemon of 0.5.0 leaves the second 0. */
     _Atomic uint64_t fresh_until, suspended_ms;
 
-    _Atomic uint32_t is_blocked; /* the client that writes waits for the pending transactions (ext/careful.c) */
+    _Atomic uint32_t is_blocked; /* the client that writes waits for the pending transactions (ext/commit/careful.c) */
     uint64_t foreign_txid;       /* pending transactions up to it are another node's (daemon/writers/ride.c) */
 };
 

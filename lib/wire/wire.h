@@ -92,7 +92,7 @@ struct wire_blob
  * WIRE_UPKEEP: no writer is known to be in the way, only the node's own work or the network.
  * A request with timeout_ms 0 waits for those, so the client asks again with 0.
  *
- * fresh is WIRE_GUESS if the transaction may never write (ext/lock_reserve.c). A refusal then fails nothing, and
+ * fresh is WIRE_GUESS if the transaction may never write (ext/lock/lock_reserve.c). A refusal then fails nothing, and
  * comes early unless other writers are the cause. Requests with timeout_ms 0 wait for a guess. */
 #define WIRE_GUESS 2
 #define WIRE_AFTER_GUESS_MS 1000 /* a writer behind a guess has its timeout anew after it, but at most this */
@@ -130,7 +130,7 @@ struct wire_blob
     F(blob, header)
 #define WIRE_LEASE_ENDED UINT64_MAX /* as the txid of FLO_LOST: the program's lease (lib/format/program.h) */
 
-/* As COMMIT, for one part of a joint commit (ext/joint.h). joint: random, and the same in all n_parts.
+/* As COMMIT, for one part of a joint commit (ext/commit/joint.h). joint: random, and the same in all n_parts.
  * wait_ms: how much longer than usual the other parts may take. Once all members read joint entries, a daemon has
  * WIRE_JOINS among its features. RELEASE ends the wait for the other parts. */
 #define WIRE_PART(F) F(u64, joint) F(u32, n_parts) F(u32, wait_ms)

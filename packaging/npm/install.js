@@ -17,7 +17,7 @@ const CFLAGS = (process.env.CFLAGS || "-O2").split(" ");
 const FLAGS = [
   "-std=gnu23", "-I.", "-D_GNU_SOURCE=", "-DXXH_INLINE_ALL", "-DXXH_FORCE_MEMORY_ACCESS=0",
   `-DFLOTILLA_VERSION="${version}"`,
-  "-include", "ext/host_sqlite.h", "-fPIC", "-fvisibility=hidden",
+  "-include", "ext/host/host_sqlite.h", "-fPIC", "-fvisibility=hidden",
   "-shared", "-Wl,-z,defs", "-Wl,-z,nodelete", "-Wl,--exclude-libs,ALL",
 ];
 const LIBRARIES = ["-llz4", "-l:libsodium.a"];

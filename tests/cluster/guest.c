@@ -1,4 +1,4 @@
-/* A client of a node's directory that speaks over a guest link (ext/leader_link.h),
+/* A client of a node's directory that speaks over a guest link (ext/guest/leader_link.h),
  * for test_guest.py: one command a line on stdin, one line of JSON for each on
  * stdout. Its replica is a model in memory: pages, and the checksum over their
  * hashes; what comes over the link is applied to it and checked.
@@ -41,7 +41,7 @@
 #include "lib/format/txn_builder.h"
 #include "lib/base/error.h"
 #include "lib/base/position.h"
-#include "ext/leader_link.h"
+#include "ext/guest/leader_link.h"
 
 #define LINKS_MAX 300
 #define USER_VERSION 60 /* in page 1, big-endian */

@@ -218,7 +218,7 @@ upgrade_sources = daemon/main.c daemon/hooks.c \
     lib/format/entry.c lib/wire/handshake.c lib/wire/wire.c \
     daemon/clients/node_status.c daemon/members/voters.c \
     daemon/raft/transport_accept.c daemon/raft/transport_connect.c \
-    ext/functions.c ext/leader_link_connect.c
+    ext/functions.c ext/guest/leader_link_connect.c
 tests_cluster_next_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_next_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
     -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=17 -DENTRY_FORMAT=8
@@ -231,7 +231,7 @@ tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 
 # A client that stands in for its node, for test_guest.py.
 tests_cluster_guest_SOURCES = tests/cluster/guest.c \
-    lib/wire/frames.c lib/wire/frames.h ext/leader_link.c ext/leader_link.h ext/leader_link_connect.c ext/leader_link_impl.h
+    lib/wire/frames.c lib/wire/frames.h ext/guest/leader_link.c ext/guest/leader_link.h ext/guest/leader_link_connect.c ext/guest/leader_link_impl.h
 tests_cluster_guest_LDADD = $(CORE_LIBS)
 
 tests_cluster_one_cache_SOURCES = tests/cluster/one_cache.c

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """Statements that commit by themselves follow each other before a majority has the
-last one (ext/group_commit.c). Nobody sees anything of it before it is committed."""
+last one (ext/commit/group_commit.c). Nobody sees anything of it before it is committed."""
 import signal
 import threading
 import time

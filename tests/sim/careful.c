@@ -1,10 +1,10 @@
-/* Which way a careful transaction takes (ext/careful.c). shelves.c judges its answers. */
+/* Which way a careful transaction takes (ext/commit/careful.c). shelves.c judges its answers. */
 #include <string.h>
 
 #include "lib/format/cells.h"
 #include "lib/base/error.h"
 #include "ext/internal.h"
-#include "ext/vdbe.h"
+#include "ext/host/vdbe.h"
 #include "tests/sim/sim.h"
 
 WRAP(void, last_commit_begin, struct replicated *r)

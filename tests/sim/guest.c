@@ -1,4 +1,4 @@
-/* The nodes' TCP port, as applications meet it whose daemon is away (ext/leader_link.h).
+/* The nodes' TCP port, as applications meet it whose daemon is away (ext/guest/leader_link.h).
  *
  * A guest link is a stream of net.c between an application and another node's daemon, so it is
  * cut, reset and delayed like the links between daemons. Here is what transport_accept.c does

@@ -1,4 +1,4 @@
-/* Explicit transactions that leave the table meta alone, so that they need not wait for each other (ext/careful.c).
+/* Explicit transactions that leave the table meta alone, so that they need not wait for each other (ext/commit/careful.c).
  *
  *   shelf   each row has a page of its own
  *   notes   all append to it, and to its index; both split often

@@ -273,7 +273,7 @@ static int v_time(sqlite3_vfs *v, double *out)
 static void fill_methods(void)
 {
     methods = (sqlite3_io_methods){
-        .iVersion = 3, /* ext/pager.c needs a file that could be mapped */
+        .iVersion = 3, /* ext/host/pager.c needs a file that could be mapped */
         .xClose = f_close,
         .xRead = f_read,
         .xWrite = f_write,

@@ -124,7 +124,7 @@ tests_unit_test_history_random_SOURCES = tests/unit/test_history_random.c \
 tests_unit_test_replica_SOURCES = tests/unit/test_replica.c tests/unit/effort.h
 
 tests_unit_test_leader_link_SOURCES = tests/unit/test_leader_link.c \
-    lib/wire/frames.c ext/leader_link.c ext/leader_link_connect.c
+    lib/wire/frames.c ext/guest/leader_link.c ext/guest/leader_link_connect.c
 tests_unit_test_journal_SOURCES = tests/unit/test_journal.c \
     tests/unit/journal_model.c tests/unit/journal_model.h
 past_model = tests/unit/past_model.c tests/unit/past_model.h

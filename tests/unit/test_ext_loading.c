@@ -15,7 +15,7 @@
 
 #define SQLITE_CORE 1 /* calls go to SQLite, not through the extension's table of routines */
 #include "lib/wire/wire.h"
-#include "ext/host_sqlite.h"
+#include "ext/host/host_sqlite.h"
 #include "tests/unit/ext_fixture.h"
 #include "tests/unit/kind.h"
 

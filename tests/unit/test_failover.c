@@ -1,5 +1,5 @@
-/* A client that stands in for its daemon (ext/failover.h), with the real extension and replica;
- * its leader (ext/leader_link.h) says what the test wants. */
+/* A client that stands in for its daemon (ext/guest/failover.h), with the real extension and replica;
+ * its leader (ext/guest/leader_link.h) says what the test wants. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -16,7 +16,7 @@
 
 #include "lib/base/error.h"
 #include "lib/replica/replica.h"
-#include "ext/leader_link.h"
+#include "ext/guest/leader_link.h"
 
 #define PAGE 4096
 

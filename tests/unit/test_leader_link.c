@@ -1,4 +1,4 @@
-/* The client side of guest links (ext/leader_link.h) against a node that lies.
+/* The client side of guest links (ext/guest/leader_link.h) against a node that lies.
  *
  * THE FAKE NODE is a process with a listening socket. Of each connection it
  * reads the hello and sends what the test wrote into shared memory: an answer,
@@ -34,7 +34,7 @@
 #include "lib/base/error.h"
 #include "lib/wire/handshake.h"
 #include "lib/wire/pages.h"
-#include "ext/leader_link.h"
+#include "ext/guest/leader_link.h"
 #include "tests/unit/kind.h"
 #include "tests/unit/seed.h"
 

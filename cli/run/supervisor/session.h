@@ -9,7 +9,7 @@
 #include <sqlite3.h>
 #include <stdio.h>
 
-#include "ext/run.h"
+#include "ext/run/run.h"
 #include "cli/run/supervisor/checkpoint.h"
 #include "cli/run/supervisor/first.h"
 
