@@ -50,7 +50,7 @@ version.h: FORCE
 	@commit=$$($(srcdir)/build-aux/commit); \
 	line="#define VERSION_WITH_COMMIT \"$(VERSION)$${commit:++$$commit}\""; \
 	grep -qsxF "$$line" $@ || echo "$$line" >$@
-cli/flotilla-main.$(OBJEXT) daemon/base/settings.$(OBJEXT): version.h
+cli/flotilla-main.$(OBJEXT) daemon/base/settings/settings.$(OBJEXT): version.h
 .PHONY: FORCE
 
 CLEANFILES = $(EXTRA_PROGRAMS) $(BUILT_SOURCES)

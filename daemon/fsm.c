@@ -16,7 +16,7 @@
 #include "daemon/base/node.h"
 #include "daemon/config/config.h"
 #include "daemon/db/db.h"
-#include "daemon/db/db_perms.h"
+#include "daemon/db/files/db_perms.h"
 #include "daemon/db/read_lease.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/history/history.h"

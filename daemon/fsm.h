@@ -26,7 +26,7 @@
  * for zero padding. It holds positions and the newest outcomes, never data: the pages
  * are in the replica, which is made durable before a manifest is written
  * (upkeep_before_snapshot), or come from a peer (resync). Until they have, the node counts for no
- * commit (daemon/db/gate.h). */
+ * commit (daemon/db/log/gate.h). */
 #ifndef FLOTILLA_FSM_H
 #define FLOTILLA_FSM_H
 

@@ -4,8 +4,8 @@
 #include "daemon/base/log.h"
 #include "daemon/changes/pull.h"
 #include "daemon/clients/session.h"
-#include "daemon/db/folders.h"
-#include "daemon/db/resync.h"
+#include "daemon/db/files/folders.h"
+#include "daemon/db/repair/resync.h"
 #include "daemon/host.h"
 #include "daemon/history/history.h"
 #include "daemon/http/relay.h"
@@ -411,7 +411,7 @@ static int put_databases(struct node *n, struct buf *b, struct buf *lives, uint3
 
     *count = 0;
     for (struct db *db = n->dbs; db != NULL && rc == FLO_OK; db = db->next) {
-        if ((db->dropped && !db->leaving) || /* until then others wait: daemon/db/drop.h */
+        if ((db->dropped && !db->leaving) || /* until then others wait: daemon/db/files/drop.h */
             (!all && db_is_unchecked(db))) {
             continue;
         }

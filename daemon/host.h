@@ -19,13 +19,13 @@
 #include "daemon/clients/drain.h"
 #include "daemon/config/config.h"
 #include "daemon/db/db.h"
-#include "daemon/db/gate.h"
-#include "daemon/db/lack_file.h"
-#include "daemon/db/log_tail.h"
-#include "daemon/db/new_files.h"
-#include "daemon/db/parcels.h"
+#include "daemon/db/log/gate.h"
+#include "daemon/db/log/lack_file.h"
+#include "daemon/db/log/log_tail.h"
+#include "daemon/db/files/new_files.h"
+#include "daemon/db/parcels/parcels.h"
 #include "daemon/db/read_lease.h"
-#include "daemon/db/scrub.h"
+#include "daemon/db/repair/scrub.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/history/history.h"
 #include "daemon/leader/client_links.h"
@@ -45,7 +45,7 @@
 #include "daemon/members/registry.h"
 #include "daemon/raft/backend.h"
 #include "daemon/raft/raft_guard.h"
-#include "daemon/raft/transport.h"
+#include "daemon/transport/transport.h"
 
 struct host
 {

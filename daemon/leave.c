@@ -12,8 +12,8 @@
 #include "lib/base/error.h"
 #include "lib/directory/home_record.h"
 #include "lib/replica/replica_xattr.h"
-#include "daemon/base/settings.h"
-#include "daemon/db/tree.h"
+#include "daemon/base/settings/settings.h"
+#include "daemon/db/files/tree.h"
 #include "daemon/survivor.h"
 #include "lib/trust/guest_keys.h"
 

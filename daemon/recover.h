@@ -12,7 +12,7 @@
 #ifndef FLOTILLA_RECOVER_H
 #define FLOTILLA_RECOVER_H
 
-#include "daemon/base/settings.h"
+#include "daemon/base/settings/settings.h"
 
 /* Does what --recover says, and nothing else; the daemon is not started. The
  * exit code, after some lines on stdout, or on stderr. */

@@ -4,7 +4,7 @@
  *   ---------> from -------------------> to . . . . . . . . . . the chain's end
  *
  * If pages are missing, the content at `to` gets the txid after the chain's end. A cluster of one
- * makes its log follow a replica that is ahead (daemon/db/log_reset.c), so the database takes
+ * makes its log follow a replica that is ahead (daemon/db/log/log_reset.c), so the database takes
  * writes again, and none of the log's txids is used twice. */
 #ifndef FLOTILLA_RECOVER_DB_H
 #define FLOTILLA_RECOVER_DB_H

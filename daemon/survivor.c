@@ -8,7 +8,7 @@
 
 #include "lib/base/error.h"
 #include "lib/replica/replica.h"
-#include "daemon/db/tree.h"
+#include "daemon/db/files/tree.h"
 #include "daemon/fsm.h"
 #include "daemon/host.h"
 #include "daemon/raft/begin.h"

@@ -4,7 +4,7 @@
 #define FLOTILLA_SURVIVOR_H
 
 #include "lib/base/dirfile.h"
-#include "daemon/base/settings.h"
+#include "daemon/base/settings/settings.h"
 #include "daemon/recover_db.h"
 
 #define TOKEN_SIZE 64

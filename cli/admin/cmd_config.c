@@ -1,4 +1,4 @@
-/* flotilla config: the settings of all nodes, and those that the cluster stores (daemon/http/http_config.c).
+/* flotilla config: the settings of all nodes, and those that the cluster stores (daemon/http/routes/http_config.c).
  *
  * A change is checked by every node that answers, stored by the leader, and then read back from each. */
 #include <stdlib.h>

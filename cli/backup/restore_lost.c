@@ -1,5 +1,5 @@
-/* A database whose files were deleted on all nodes (daemon/db/db_missing.c), or are corrupt on all
- * (daemon/db/db_damage.h).
+/* A database whose files were deleted on all nodes (daemon/db/repair/db_missing.c), or are corrupt on all
+ * (daemon/db/repair/db_damage.h).
  *
  * A transaction replaces pages that no node has any more, so it cannot bring the database back.
  * Its name is dropped instead, and the restore makes it anew. Its history stays. */

@@ -1,4 +1,4 @@
-/* A new machine's side of an invitation; daemon/http/http_invitation.c is the other.
+/* A new machine's side of an invitation; daemon/http/routes/http_invitation.c is the other.
  *
  *   1. ask all its addresses for the authority's certificate, without trusting them or sending a secret
  *   2. keep the certificate that matches the pin

@@ -1,7 +1,7 @@
 /* flotilla cert rotate, for nodes that have the authority: the three steps of lib/trust/issue.h, on all of them.
  *
  * A step begins when all members have taken the previous step, so any two accept each other at all times.
- * The nodes report their progress (daemon/http/http_rotation.c), which is how an interrupted run is continued.
+ * The nodes report their progress (daemon/http/routes/http_rotation.c), which is how an interrupted run is continued.
  *
  * Only the members may know the new authority. That is not certain if another machine has begun the rotation, or
  * the members have changed since. Such a rotation is finished, and another follows.

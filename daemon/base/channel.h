@@ -2,7 +2,7 @@
  * that nobody between the two can read or change them.
  *
  * Who uses a channel need not know which. What seals (struct seal) is TLS between nodes
- * (daemon/raft/tls.h), and a key with guests (daemon/raft/guest_seal.h); it may exchange
+ * (daemon/transport/tls.h), and a key with guests (daemon/transport/guest_seal.h); it may exchange
  * messages of its own before the first byte, which the channel carries.
  *
  * Loop thread only. */

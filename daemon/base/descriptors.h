@@ -3,7 +3,7 @@
 #ifndef FLOTILLA_DESCRIPTORS_H
 #define FLOTILLA_DESCRIPTORS_H
 
-#include "daemon/base/settings.h"
+#include "daemon/base/settings/settings.h"
 
 /* At the start of the process, which may open as many as its hard limit says then. One line
  * if the settings may need more. */

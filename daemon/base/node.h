@@ -6,7 +6,8 @@
  *   base/     links, settings, certificates, local users, budgets, log, workers, watchdog; this file
  *   journal/  raft's log, term, vote and snapshots on the disk
  *   migrate/  raft's files of the first release, read once
- *   raft/     libraft, its guards, and the connections between nodes
+ *   transport/ the connections between nodes
+ *   raft/     libraft, its guards, and its messages
  *   members/  who they are, their health, and requests to them and to the leader
  *   db/       the catalog, replicas, large transactions, resync, who counts for a commit, checkpoints, adoption
  *   history/  what the databases were: tracks, moments, the archiver
@@ -40,7 +41,7 @@
 #include "daemon/base/contention.h"
 #include "daemon/base/events.h"
 #include "daemon/base/samples.h"
-#include "daemon/base/settings.h"
+#include "daemon/base/settings/settings.h"
 #include "daemon/status/status.h"
 #include "daemon/base/worker.h"
 #include "lib/trust/token.h"

@@ -8,9 +8,9 @@
 #include "lib/base/error.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
-#include "daemon/db/db_copies.h"
+#include "daemon/db/repair/db_copies.h"
 #include "daemon/db/db_facts.h"
-#include "daemon/db/parcel_replicate.h"
+#include "daemon/db/parcels/parcel_replicate.h"
 #include "daemon/leader/client_links.h"
 #include "daemon/writers/lease.h"
 

@@ -13,7 +13,7 @@
 #include "daemon/members/handover.h"
 #include "daemon/writers/lease.h"
 #include "daemon/db/db.h"
-#include "daemon/db/db_lack.h"
+#include "daemon/db/log/db_lack.h"
 #include "daemon/db/lockq.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/sql/service.h"

@@ -7,7 +7,7 @@
 #include "lib/base/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
-#include "daemon/db/parcels.h"
+#include "daemon/db/parcels/parcels.h"
 
 #define RETRY_MS 1000
 

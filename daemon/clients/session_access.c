@@ -15,7 +15,7 @@
 #include "daemon/base/user.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/db.h"
-#include "daemon/db/folders.h"
+#include "daemon/db/files/folders.h"
 
 enum role session_role(const struct session *s, const char *database)
 {

@@ -6,8 +6,8 @@
 #include "lib/base/error.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/db.h"
-#include "daemon/db/db_damage.h"
-#include "daemon/db/resync.h"
+#include "daemon/db/repair/db_damage.h"
+#include "daemon/db/repair/resync.h"
 
 #define SLICE_NS 20000000 /* commits wait for the same worker */
 

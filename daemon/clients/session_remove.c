@@ -13,7 +13,7 @@
 #include "daemon/base/log.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/db.h"
-#include "daemon/db/drop.h"
+#include "daemon/db/files/drop.h"
 #include "daemon/history/moments.h"
 
 /* False: the order was refused. */

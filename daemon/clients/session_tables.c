@@ -10,8 +10,8 @@
 #include "daemon/clients/db_status.h"
 #include "daemon/clients/node_status.h"
 #include "daemon/clients/session_impl.h"
-#include "daemon/db/db_perms.h"
-#include "daemon/db/folders.h"
+#include "daemon/db/files/db_perms.h"
+#include "daemon/db/files/folders.h"
 #include "daemon/history/purge.h"
 #include "daemon/members/proposal.h"
 

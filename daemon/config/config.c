@@ -10,7 +10,7 @@
 #include "lib/base/error.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/db/db.h"
-#include "daemon/db/scrub.h"
+#include "daemon/db/repair/scrub.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/history/history.h"
 #include "daemon/members/voters.h"

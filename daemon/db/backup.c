@@ -33,8 +33,8 @@
 #include "daemon/db/catch_up.h"
 #include "daemon/db/db.h"
 #include "daemon/db/held_view.h"
-#include "daemon/db/resync.h"
-#include "daemon/db/scrub.h"
+#include "daemon/db/repair/resync.h"
+#include "daemon/db/repair/scrub.h"
 #include "daemon/db/upkeep.h"
 
 #define HURRY_MS 20

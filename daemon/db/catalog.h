@@ -15,7 +15,7 @@
 #include "lib/base/name_list.h"
 #include "lib/replica/replica.h"
 #include "daemon/db/outcomes.h"
-#include "daemon/db/scrub.h"
+#include "daemon/db/repair/scrub.h"
 #include "daemon/status/replica_state.h"
 
 /* Up to so many are all opened at the start, before the node is ready. */

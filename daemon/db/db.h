@@ -33,7 +33,7 @@
 #include "daemon/db/catalog.h"
 #include "daemon/db/db_owner.h"
 #include "daemon/db/lockq.h"
-#include "daemon/db/scrub.h"
+#include "daemon/db/repair/scrub.h"
 #include "daemon/db/traffic.h"
 #include "daemon/members/peers.h"
 

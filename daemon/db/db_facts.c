@@ -1,7 +1,7 @@
 /* See db_facts.h. */
 #include "daemon/db/db_facts.h"
 
-#include "daemon/db/db_damage.h"
+#include "daemon/db/repair/db_damage.h"
 #include "daemon/db/db_impl.h"
 
 static enum replica_access access_while_opening(const struct db *db)

@@ -14,8 +14,8 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
-#include "daemon/db/db_lack.h"
-#include "daemon/db/db_perms.h"
+#include "daemon/db/log/db_lack.h"
+#include "daemon/db/files/db_perms.h"
 #include "daemon/db/schema_check.h"
 
 #define OPEN_BYTES (256u << 10) /* of memory, for an open one that does little */

@@ -9,7 +9,7 @@
 #include "lib/base/error.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
-#include "daemon/db/scrub.h"
+#include "daemon/db/repair/scrub.h"
 
 static struct held_view *held_view_of(struct job *job)
 {

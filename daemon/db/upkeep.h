@@ -9,7 +9,7 @@
 
 #include "lib/base/db_name.h"
 #include "daemon/base/worker.h"
-#include "daemon/db/log_reach.h"
+#include "daemon/db/log/log_reach.h"
 
 struct journal_content;
 struct node;

@@ -246,7 +246,7 @@ static void append(struct recorder *r, struct book *b, const struct segment_fram
 /* ---- Following the log --------------------------------------------------------------------- */
 
 /* A transaction without pages that changes the checksum: raft's log has followed a copy that somebody
- * wrote to (daemon/db/log_reset.c). */
+ * wrote to (daemon/db/log/log_reset.c). */
 static bool is_reset(const struct record *rec)
 {
     return rec->n_images == 0 && rec->parcel_bytes == 0 && rec->n_fragments == 1 &&

@@ -24,14 +24,14 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
-#include "daemon/db/resync.h"
+#include "daemon/db/repair/resync.h"
 #include "daemon/leader/guest_check.h"
 #include "daemon/leader/leader.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"
 #include "daemon/programs/programs.h"
-#include "daemon/raft/transport.h"
+#include "daemon/transport/transport.h"
 #include "lib/trust/guest_keys.h"
 
 #define NOTE_QUIET_MS 60000

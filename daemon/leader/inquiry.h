@@ -9,7 +9,7 @@
 #include <stdint.h>
 
 #include "lib/wire/address.h"
-#include "daemon/raft/transport.h"
+#include "daemon/transport/transport.h"
 
 #define INQUIRY_TEXT 256
 

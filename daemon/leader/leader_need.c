@@ -1,13 +1,13 @@
-/* The leader's side of daemon/db/gate.h: a follower waits for pages, or the leader itself does. */
+/* The leader's side of daemon/db/log/gate.h: a follower waits for pages, or the leader itself does. */
 #include "daemon/leader/leader_impl.h"
 
 #include <stdio.h>
 
 #include "lib/base/error.h"
 #include "daemon/base/log.h"
-#include "daemon/db/db_lack.h"
-#include "daemon/db/parcel_replicate.h"
-#include "daemon/db/parcels.h"
+#include "daemon/db/log/db_lack.h"
+#include "daemon/db/parcels/parcel_replicate.h"
+#include "daemon/db/parcels/parcels.h"
 #include "daemon/members/handover.h"
 #include "daemon/members/voters.h"
 

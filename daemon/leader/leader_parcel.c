@@ -11,8 +11,8 @@
 
 #include "lib/base/error.h"
 #include "daemon/db/db.h"
-#include "daemon/db/parcels.h"
-#include "daemon/db/parcel_replicate.h"
+#include "daemon/db/parcels/parcels.h"
+#include "daemon/db/parcels/parcel_replicate.h"
 #include "daemon/leader/client_links.h"
 
 struct relay

@@ -11,7 +11,7 @@
 
 #include <stdint.h>
 
-#include "daemon/raft/transport.h"
+#include "daemon/transport/transport.h"
 
 struct node;
 

@@ -2,7 +2,7 @@
 #include "daemon/leader/reach.h"
 
 #include "daemon/base/node.h"
-#include "daemon/db/parcels.h"
+#include "daemon/db/parcels/parcels.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/handover.h"
 #include "daemon/members/health.h"

@@ -14,7 +14,7 @@
 
 #include "lib/wire/address.h"
 #include "lib/directory/nodefile.h"
-#include "daemon/raft/transport.h"
+#include "daemon/transport/transport.h"
 
 #define DISCOVERY_ADDRESSES_MAX (2 * MEMBERS_MAX) /* IPv4 and IPv6 */
 

@@ -9,7 +9,7 @@
 #include <stddef.h>
 
 #include "daemon/status/status.h"
-#include "daemon/raft/transport.h"
+#include "daemon/transport/transport.h"
 
 struct node;
 

@@ -17,10 +17,10 @@
 
 #include "lib/base/position.h"
 #include "daemon/base/link.h"
-#include "daemon/base/settings.h"
+#include "daemon/base/settings/settings.h"
 #include "daemon/status/health_rules.h"
 #include "daemon/status/status.h"
-#include "daemon/raft/transport.h"
+#include "daemon/transport/transport.h"
 #include "lib/trust/signature.h"
 
 #define PEER_TICK_MS 100

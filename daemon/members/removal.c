@@ -14,7 +14,7 @@
 #include "daemon/members/registry.h"
 #include "daemon/members/voters.h"
 #include "daemon/raft/backend.h"
-#include "daemon/raft/tls.h"
+#include "daemon/transport/tls.h"
 
 #define PREFIX "node-"
 #define KEY_BYTES 16

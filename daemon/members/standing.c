@@ -10,7 +10,7 @@
 #include "daemon/members/copied.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
-#include "daemon/raft/transport.h"
+#include "daemon/transport/transport.h"
 
 #define MISPLACED_MS 10000    /* a member that still thinks so says it again sooner */
 #define TOO_OLD_MS 10000      /* a member that still runs is refused again sooner */

@@ -16,7 +16,7 @@ bool voters_connected(const struct node *n, uint32_t id);
 /* Like peer_takes_part, but the member may also be this node. */
 bool voters_takes_part(const struct node *n, uint32_t id);
 
-/* Does this node, or a connected member, lack pages (daemon/db/gate.h)? */
+/* Does this node, or a connected member, lack pages (daemon/db/log/gate.h)? */
 bool voters_lacks_pages(const struct node *n, uint32_t id);
 
 /* Like peer_counts, but the member may also be this node. */

@@ -1,5 +1,5 @@
 /* G24: entries that may not be stored yet (hooks.may_store). Raft would acknowledge entries and snapshots
- * whose pages this node lacks (daemon/db/gate.h).
+ * whose pages this node lacks (daemon/db/log/gate.h).
  *
  * They wait here, in order, and raft gets a heartbeat in place of each message. So the leader sees a
  * follower that answers and has not finished its write: it sends nothing twice, and no more than its

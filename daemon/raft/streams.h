@@ -10,7 +10,7 @@
 #include <raft.h>
 #include <uv.h>
 
-#include "daemon/raft/transport.h"
+#include "daemon/transport/transport.h"
 
 struct incoming;
 struct outgoing;

@@ -12,7 +12,7 @@ enum db_state {
     DB_IS_DROPPED   /* or asleep, or its node is stopping */
 };
 
-/* Can this disk rebuild the database? See daemon/db/db_lack.h. Only one that is awake can be PAGES_LOST. */
+/* Can this disk rebuild the database? See daemon/db/log/db_lack.h. Only one that is awake can be PAGES_LOST. */
 enum row_pages { PAGES_HERE, PAGES_LACKING, PAGES_LOST, ROW_PAGES };
 
 static inline bool db_state_may_move(enum db_state from, enum db_state to)

@@ -36,10 +36,10 @@ enum replica_place {
 enum replica_elsewhere {
     ELSEWHERE_NO_BETTER, /* as far as is known */
     ELSEWHERE_GOOD,
-    ELSEWHERE_UNDECIDED, /* daemon/db/db_copies.h */
-    ELSEWHERE_MISSING,   /* daemon/db/db_missing.c */
+    ELSEWHERE_UNDECIDED, /* daemon/db/repair/db_copies.h */
+    ELSEWHERE_MISSING,   /* daemon/db/repair/db_missing.c */
     ELSEWHERE_LOST,
-    ELSEWHERE_MAYBE_DAMAGED, /* daemon/db/db_damage.h */
+    ELSEWHERE_MAYBE_DAMAGED, /* daemon/db/repair/db_damage.h */
     ELSEWHERE_DAMAGED,
     ELSEWHERES
 };

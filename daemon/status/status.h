@@ -121,7 +121,7 @@ struct blocker
 };
 
 /* Pages that a node's log names and its disk does not have, so that it counts for no commit
- * (daemon/db/gate.h). The numbers of the steps travel in LACK. */
+ * (daemon/db/log/gate.h). The numbers of the steps travel in LACK. */
 enum lack_step { LACK_WAITS, LACK_RESYNC, LACK_PARCEL, LACK_WRITES, LACK_STEPS };
 
 struct lack

@@ -1,10 +1,10 @@
 /* A transaction that is too large for raft's log: its pages go into a parcel, and a majority gets
- * that before the transaction is proposed; see daemon/db/parcel_replicate.h.
+ * that before the transaction is proposed; see daemon/db/parcels/parcel_replicate.h.
  *
  * Failure modes: it is refused, or its client gives up: the parcel is thrown away everywhere.
  * Whether it was committed is not known: parcels.c keeps it until that is decided. */
-#include "daemon/db/parcel_replicate.h"
-#include "daemon/db/parcels.h"
+#include "daemon/db/parcels/parcel_replicate.h"
+#include "daemon/db/parcels/parcels.h"
 #include "daemon/writers/lease_impl.h"
 
 void lease_parcel_begin(struct lease *l)

@@ -3,7 +3,7 @@
  *  - whether other nodes have to wait for it, by the rules of lag.h
  *  - whether this node's clients wait only for its own upkeep. SQLite would do such work within a
  *    statement, so it is no reason for SQLITE_BUSY, unless it stands still */
-#include "daemon/db/parcels.h"
+#include "daemon/db/parcels/parcels.h"
 #include "daemon/writers/lease_impl.h"
 
 #define FEW_ENTRIES 64 /* hold LAG_FEW of the largest transactions that Raft's log takes */

@@ -31,7 +31,7 @@
  *   u64 before         checksum before it
  *   u64 after          checksum after it
  *   u64 commit_id      random, chosen by the client; tells outcomes apart. 0 if no
- *                      client wrote it (daemon/db/log_reset.c). "PART" in the upper
+ *                      client wrote it (daemon/db/log/log_reset.c). "PART" in the upper
  *                      half: more of an adopted file follows (lib/replica/replica_seed.c)
  *   u32 origin         node the client was on
  *   u32 page_size

@@ -53,7 +53,7 @@
  *
  *   birth:  at 336, a u64: from this file's own inode and time of creation; 0: not noted
  *
- *   damaged: at 344, a u32: not 0 while a drop is to keep the files (daemon/db/db_damage.h)
+ *   damaged: at 344, a u32: not 0 while a drop is to keep the files (daemon/db/repair/db_damage.h)
  *
  *   file:   0   u64 sum         at 352: of the database file alone (lib/replica/replica_file_sum.c); 0: not known
  *           8   u64 sequence    of the last slot that was stored by a release that keeps the sum current
@@ -61,7 +61,7 @@
  *   term:   0   u64 term        at 368: of that CREATE. Older releases store none
  *           8   u64 check       XXH3-64 of the origin's created and identity, seeded with the term
  *
- *   perms:  at 384, a struct pos_perms (daemon/db/db_perms.h); all 0: not noted
+ *   perms:  at 384, a struct pos_perms (daemon/db/files/db_perms.h); all 0: not noted
  *
  * A slot is valid if and only if check is the XXH3-64 of the 64 bytes before
  * it, seeded with 1; likewise the head and the origin, of 24 bytes each, and the entry, of

@@ -16,7 +16,7 @@
 #include "lib/base/error.h"
 #include "lib/replica/replica_impl.h"
 
-/* With PART_LAG_MAX of daemon/db/seed.c less than what a follower may lack and still
+/* With PART_LAG_MAX of daemon/db/files/seed.c less than what a follower may lack and still
  * get from the log. */
 #define PART_BYTES (1u << 20)
 

@@ -13,7 +13,7 @@
  * 1 raft stream, 2 peer link, 3 a question who is there: closed after the
  * answer, 4 guest link: a client stands in for the node whose directory it uses
  * (daemon/leader/client_links.h), 5 the same, encrypted (lib/wire/secure.h), 6 a call back
- * (daemon/raft/transport_callback.c): closed after the answer. cluster: XXH3-64 of the
+ * (daemon/transport/transport_callback.c): closed after the answer. cluster: XXH3-64 of the
  * cluster's name. identity: the sender's directory identity, a random number made once with the
  * directory. address: the sender's, NUL-padded; longer ones are refused by settings. A guest's
  * sender and identity are those of its directory, which may be that of the node it calls. Nobody

@@ -424,7 +424,7 @@ enum wire_relay_step {
     WIRE_RELAY_REACH /* before the first piece: a u64, the token's history_from. acb853cb does not know it */
 };
 
-/* Remove this folder if it is empty once raft's log is applied up to index (daemon/db/folders.h).
+/* Remove this folder if it is empty once raft's log is applied up to index (daemon/db/files/folders.h).
  * No answer. */
 #define WIRE_FOLDER_GONE(F) F(str, folder) F(u64, index)
 
@@ -485,7 +485,7 @@ enum wire_relay_step {
 #define WIRE_LACK(F) F(u32, n_databases) F(u8, step) F(u8, percent) F(u64, bytes) F(str, db)
 
 /* To the leader of this term: the entry at index waits for this parcel or, if bytes is 0, for the
- * database's pages (daemon/db/gate.h). Answer: RESULT. FLO_NOTFOUND: nobody has them, and the entries
+ * database's pages (daemon/db/log/gate.h). Answer: RESULT. FLO_NOTFOUND: nobody has them, and the entries
  * up to the index in txid may be stored without. */
 #define WIRE_NEED(F) F(u64, term) F(u64, index) F(str, db) F(u64, txid) F(u64, commit_id) F(u64, bytes)
 

@@ -217,7 +217,7 @@ late_flotillad_LDADD = $(daemon_flotillad_LDADD)
 upgrade_sources = daemon/main.c daemon/hooks.c \
     lib/format/entry.c lib/wire/handshake.c lib/wire/wire.c \
     daemon/clients/node_status.c daemon/members/voters.c \
-    daemon/raft/transport_accept.c daemon/raft/transport_connect.c \
+    daemon/transport/transport_accept.c daemon/transport/transport_connect.c \
     ext/functions.c ext/guest/leader_link_connect.c
 tests_cluster_next_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_next_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \

@@ -23,7 +23,7 @@
 #include "daemon/clients/node_status.h"
 #include "daemon/db/backup.h"
 #include "daemon/db/db.h"
-#include "daemon/db/drop.h"
+#include "daemon/db/files/drop.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/http/forward.h"
 #include "daemon/http/places.h"

@@ -1,10 +1,10 @@
-/* The file raft/lacking (daemon/db/lack_note.h).
+/* The file raft/lacking (daemon/db/log/lack_note.h).
  *
  *  - a note that is accepted has valid names, each once
  *  - after any database is added, it is still accepted, and has lost none */
 #include <string.h>
 
-#include "daemon/db/lack_note.h"
+#include "daemon/db/log/lack_note.h"
 #include "tests/fuzz/fuzz.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)

@@ -1,10 +1,10 @@
-/* Permissions as text (daemon/db/perms_text.h): the input is two of them, with a 0 between.
+/* Permissions as text (daemon/db/files/perms_text.h): the input is two of them, with a 0 between.
  *
  *  - a list has its owner first and the others last
  *  - what both allow gives the others no more than either does, and meeting again changes nothing */
 #include <string.h>
 
-#include "daemon/db/perms_text.h"
+#include "daemon/db/files/perms_text.h"
 #include "tests/fuzz/fuzz.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)

@@ -13,7 +13,7 @@
 
 #include "daemon/changes/consumers.h"
 #include "daemon/clients/session.c"
-#include "daemon/db/folders.h"
+#include "daemon/db/files/folders.h"
 #include "daemon/history/moments.h"
 #include "tests/fuzz/fuzz.h"
 

@@ -1,4 +1,4 @@
-/* Configuration (daemon/base/settings.h). The input is pieces, each ended by a NUL;
+/* Configuration (daemon/base/settings/settings.h). The input is pieces, each ended by a NUL;
  * its first byte says where it goes: 'F' the text of the file, 'W' the same in UTF-16,
  * 'E' an environment variable without FLOTILLA_, anything else a flag as it is.
  *
@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/settings.h"
+#include "daemon/base/settings/settings.h"
 #include "tests/fuzz/fuzz.h"
 
 #define FLAGS_MAX 24

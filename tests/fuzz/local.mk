@@ -90,9 +90,9 @@ fuzz-build/%.o: $(srcdir)/%.c
 	    $(FUZZ_CFLAGS) \
 	    -fsanitize=fuzzer-no-link -MMD -c -o $@ $<
 
-fuzz-build/daemon/base/settings.o: version.h
+fuzz-build/daemon/base/settings/settings.o: version.h
 fuzz-build/daemon/kv/kv_table.o: daemon/kv/kv_schema.h
-fuzz-build/daemon/http/http_page.o: daemon/http/page_files.h
+fuzz-build/daemon/http/routes/http_page.o: daemon/http/page_files.h
 
 fuzz-build/libfuzz.a: $(FUZZ_LIBRARY)
 	$(AM_V_AR)rm -f $@ && $(AR) cr $@ $(FUZZ_LIBRARY)

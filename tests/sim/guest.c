@@ -12,7 +12,7 @@
 
 #include "lib/base/error.h"
 #include "lib/wire/handshake.h"
-#include "daemon/raft/transport.h"
+#include "daemon/transport/transport.h"
 #include "tests/sim/sim.h"
 
 static int judge(const struct transport *t, const struct hello *h)

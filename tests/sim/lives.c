@@ -2,8 +2,8 @@
  * keep two databases of one name apart. */
 #include "lib/base/error.h"
 #include "daemon/db/db.h"
-#include "daemon/db/drop.h"
-#include "daemon/db/resync.h"
+#include "daemon/db/files/drop.h"
+#include "daemon/db/repair/resync.h"
 #include "daemon/leader/leader_impl.h"
 #include "daemon/members/proposal.h"
 #include "tests/sim/app.h"

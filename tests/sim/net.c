@@ -10,7 +10,7 @@
  * transport.h's part that peers.c needs is here too: a peer link is a pair of
  * ends, once both sides have looked at the other's identity. A caller that is
  * refused presents its record within the same attempt. */
-#include "daemon/raft/transport.h"
+#include "daemon/transport/transport.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -7,7 +7,7 @@
 
 #include "lib/base/error.h"
 #include "lib/replica/replica.h"
-#include "daemon/db/gate.h"
+#include "daemon/db/log/gate.h"
 #include "daemon/leader/guest_check.h"
 #include "daemon/raft/raft_guard.h"
 #include "daemon/writers/lease_impl.h"

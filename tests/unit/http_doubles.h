@@ -9,7 +9,7 @@
 #include "daemon/changes/consumers.h"
 #include "daemon/config/config.h"
 #include "daemon/db/db.h"
-#include "daemon/db/new_files.h"
+#include "daemon/db/files/new_files.h"
 #include "daemon/history/history.h"
 #include "daemon/http/http_routes.h"
 #include "daemon/http/relay.h"

@@ -1,4 +1,4 @@
-/* Which copy of a database is worth what (daemon/db/db_copies.h), from what the members
+/* Which copy of a database is worth what (daemon/db/repair/db_copies.h), from what the members
  * report: nothing but memory. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -12,7 +12,7 @@
 
 #include "daemon/base/link.h"
 #include "daemon/db/db.h"
-#include "daemon/db/db_copies.h"
+#include "daemon/db/repair/db_copies.h"
 #include "daemon/host.h"
 #include "daemon/members/peers.h"
 

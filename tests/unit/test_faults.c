@@ -845,7 +845,7 @@ static void start(const struct operation *op)
     }
 }
 
-/* As a resync begins (daemon/db/resync.c): the fence may be away, and what a client has
+/* As a resync begins (daemon/db/repair/resync.c): the fence may be away, and what a client has
  * published may not be settled. And as is done after a sync that failed. */
 static void look_again(const struct operation *op)
 {

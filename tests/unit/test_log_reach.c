@@ -1,4 +1,4 @@
-/* When raft's log is compacted, and how far back it reaches then (daemon/db/log_reach.h). */
+/* When raft's log is compacted, and how far back it reaches then (daemon/db/log/log_reach.h). */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,4 @@
-/* A parcel on its way (daemon/db/parcel_replicate.h, daemon/db/parcels.h): real files, and
+/* A parcel on its way (daemon/db/parcels/parcel_replicate.h, daemon/db/parcels/parcels.h): real files, and
  * everything around them fake and driven by the test.
  *
  * THE FAKE WORLD. Up to five nodes with one database each; node 1 has a client with a large
@@ -32,8 +32,8 @@
 #include "daemon/base/link.h"
 #include "daemon/base/log.h"
 #include "daemon/db/db.h"
-#include "daemon/db/parcels.h"
-#include "daemon/db/parcel_replicate.h"
+#include "daemon/db/parcels/parcels.h"
+#include "daemon/db/parcels/parcel_replicate.h"
 #include "daemon/host.h"
 #include "daemon/members/peers.h"
 #include "tests/unit/fake_worker.h"

@@ -29,7 +29,7 @@
 #include "daemon/base/log.h"
 #include "daemon/raft/backend.h"
 #include "daemon/raft/raft_guard_impl.h"
-#include "daemon/raft/transport.h"
+#include "daemon/transport/transport.h"
 
 /* ======================= fixture: the fake ======================= */
 

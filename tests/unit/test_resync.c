@@ -1,4 +1,4 @@
-/* Resync and scrub (daemon/db/resync.h, daemon/db/scrub.h): real replicas in one
+/* Resync and scrub (daemon/db/repair/resync.h, daemon/db/repair/scrub.h): real replicas in one
  * process, everything around them fake and driven by the test. Nothing is
  * scrubbed unless a test asks for it.
  *
@@ -38,10 +38,10 @@
 #include "daemon/base/link.h"
 #include "daemon/base/log.h"
 #include "daemon/db/db.h"
-#include "daemon/db/db_damage.h"
-#include "daemon/db/resync.h"
-#include "daemon/db/resync_internal.h"
-#include "daemon/db/scrub.h"
+#include "daemon/db/repair/db_damage.h"
+#include "daemon/db/repair/resync.h"
+#include "daemon/db/repair/resync_internal.h"
+#include "daemon/db/repair/scrub.h"
 #include "daemon/host.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"

@@ -1,4 +1,4 @@
-/* Connections between nodes that encrypt (daemon/raft/tls.h) and those of guests
+/* Connections between nodes that encrypt (daemon/transport/tls.h) and those of guests
  * (lib/wire/secure.h): who gets in, who does not, and what both sides are told.
  *
  * Two transports on one loop, as in test_transport.c; GnuTLS and libsodium are real. */
@@ -27,8 +27,8 @@
 #include "lib/wire/secure.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/log.h"
-#include "daemon/raft/tls.h"
-#include "daemon/raft/transport_impl.h"
+#include "daemon/transport/tls.h"
+#include "daemon/transport/transport_impl.h"
 #include "lib/trust/issue.h"
 #include "lib/trust/signature.h"
 

@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/settings.h"
+#include "daemon/base/settings/settings.h"
 
 /* --- fixture ----------------------------------------------------------------- */
 

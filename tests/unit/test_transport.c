@@ -25,7 +25,7 @@
 #include "lib/base/error.h"
 #include "lib/wire/handshake.h"
 #include "daemon/base/log.h"
-#include "daemon/raft/transport.h"
+#include "daemon/transport/transport.h"
 
 /* --- fixture ------------------------------------------------------------------ */
 

@@ -1,4 +1,4 @@
-/* A large directory is watched (daemon/db/tree.h): no change waits for the next whole look. */
+/* A large directory is watched (daemon/db/files/tree.h): no change waits for the next whole look. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "daemon/db/tree.h"
+#include "daemon/db/files/tree.h"
 
 static char dir[] = "/tmp/flotilla-tree-XXXXXX";
 static const char *interruption; /* a command that runs as soon as a look has seen a file */
