@@ -39,7 +39,7 @@
 #include "daemon/fsm.h"
 #include "daemon/http/http.h"
 #include "daemon/sql/service.h"
-#include "daemon/sql/worker.h"
+#include "daemon/sql/start.h"
 #include "daemon/members/encryption.h"
 #include "daemon/members/identity.h"
 #include "daemon/members/removal.h"

@@ -7,9 +7,9 @@
 #include <string.h>
 
 #include "lib/base/error.h"
+#include "daemon/changes/event_ends.h"
 
 #define PART_BYTES (64u << 10)
-#define END_BYTES 256 /* of an event's head, and of its tail */
 
 /* Set in the count of a transaction's changes from the first one that an earlier release lists differently. That
  * release and this one then refuse each other's cursors, instead of resuming at a wrong row. */
@@ -27,7 +27,7 @@ struct writer
 {
     struct output *out;
     const struct changes_query *query;
-    char head[END_BYTES]; /* of each event; with FORM_FIELDS, of each line */
+    char head[EVENT_END_BYTES]; /* of each event; with FORM_FIELDS, of each line */
     uint64_t n_changes;   /* so far, including those that the consumer has already */
     struct buf tallies;   /* for a summary */
     struct unknown_tables *unknown;
@@ -37,51 +37,6 @@ struct writer
 
 /* ---- Around the changes -------------------------------------------------------------------- */
 
-static void make_head(unsigned form, const struct changes_place *p, uint64_t first_txid, char out[END_BYTES])
-{
-    uint64_t txid = p->at.position.txid;
-    char time[MOMENT_TIME_BYTES], extra[48] = "";
-
-    moment_exact_time(p->at.time_us, time);
-    if (form == FORM_FIELDS) {
-        snprintf(out, END_BYTES, "%" PRIu64 "\t%" PRIu64 "\t%s\t", txid, first_txid, time);
-        return;
-    }
-    if (p->kind == PLACE_IN_SNAPSHOT) {
-        snprintf(extra, sizeof extra, ",\"snapshot\":true");
-    } else if (first_txid != txid) {
-        snprintf(extra, sizeof extra, ",\"first_txid\":\"%" PRIu64 "\"", first_txid);
-    }
-    snprintf(out, END_BYTES, "%s{\"txid\":\"%" PRIu64 "\",\"time\":\"%s\"%s,\"%s\":[",
-             form & FORM_SSE ? "data: " : "", txid, time, extra, form & FORM_SUMMARY ? "tables" : "changes");
-}
-
-static void make_tail(const struct changes_query *q, const struct changes_place *p, char out[END_BYTES])
-{
-    char cursor[QUERY_CURSOR_BYTES];
-    int n = snprintf(out, END_BYTES, ",\"cursor\":\"%s\"%s}\n", query_cursor(q, p, cursor),
-                     p->kind == PLACE_AFTER ? "" : ",\"more\":true");
-
-    if (q->form & FORM_SSE) {
-        snprintf(out + n, END_BYTES - (size_t)n, "id: %s\n\n", cursor);
-    }
-}
-
-int event_without_changes(struct buf *out, const struct changes_query *q, const struct changes_place *p,
-                          const char *members)
-{
-    char head[END_BYTES], tail[END_BYTES];
-    const char *const parts[] = {head, "]", members, tail};
-    int rc = FLO_OK;
-
-    make_head(q->form, p, p->at.position.txid, head);
-    make_tail(q, p, tail);
-    for (size_t i = 0; i < sizeof parts / sizeof *parts && rc == FLO_OK; i++) {
-        rc = buf_append(out, parts[i], strlen(parts[i]));
-    }
-    return rc;
-}
-
 static uint64_t event_bytes(const struct writer *w)
 {
     return w->out->place.n_bytes + w->out->n_pending;
@@ -90,10 +45,10 @@ static uint64_t event_bytes(const struct writer *w)
 static void end_event(struct writer *w, enum changes_place_kind kind, uint64_t n_changes)
 {
     const struct changes_place next = {kind, w->out->place.life, w->out->place.at, n_changes, 0};
-    char tail[END_BYTES];
+    char tail[EVENT_END_BYTES];
 
     if (w->query->form != FORM_FIELDS && event_bytes(w) > 0) {
-        make_tail(w->query, &next, tail);
+        event_tail(w->query, &next, tail);
         output_text(w->out, "]");
         if (!w->has_new_schema && differ_new_schema_version(w->differ) != 0) {
             output_text(w->out, ",\"schema_version\":");
@@ -312,7 +267,7 @@ int event_write_all(struct output *o, const struct changes_query *q, struct diff
     o->place = *from;
     o->place.n_bytes = 0;
     o->skip_bytes = from->n_bytes;
-    make_head(q->form, from, step->change.before.position.txid + 1, w.head);
+    event_head(q->form, from, step->change.before.position.txid + 1, w.head);
     buf_init(&w.tallies, SIZE_MAX);
     rc = differ_step(differ, &step->before, &step->after, step->written, step->n_written, &sink);
     for (size_t at = 0; at < w.tallies.len; at += sizeof(struct tally)) {

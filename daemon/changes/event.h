@@ -7,7 +7,7 @@
 
 #include "daemon/changes/output.h"
 #include "daemon/changes/query.h"
-#include "daemon/changes/unknown_tables.h"
+#include "daemon/changes/table_watch.h"
 #include "lib/history/versions.h"
 
 /* Write the events of a transaction or a snapshot, from this place inside it. Returns the differ's or the
@@ -15,9 +15,5 @@
 int event_write_all(struct output *o, const struct changes_query *q, struct differ *differ,
                     const struct versions_step *step, const struct changes_place *from,
                     struct unknown_tables *unknown);
-
-/* Append an event that has only the cursor of this place, and these members, each after a comma. */
-int event_without_changes(struct buf *out, const struct changes_query *q, const struct changes_place *p,
-                          const char *members);
 
 #endif

@@ -2,12 +2,13 @@
 #include "daemon/changes/query.h"
 
 #include <inttypes.h>
+#include <sqlite3.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <xxhash.h>
 
-#include "lib/btree/differ.h"
+#include "lib/btree/change.h"
 
 #define HASH_DIGITS 8
 

@@ -7,7 +7,6 @@
 #define FLOTILLA_CHANGES_UNKNOWN_TABLES_H
 
 #include "lib/base/error.h"
-#include "daemon/changes/output.h"
 #include "daemon/changes/query.h"
 
 #define UNKNOWN_TABLES_CODE FLO_DUPLICATE
@@ -17,11 +16,6 @@ struct unknown_tables
     uint32_t n_bytes;
     char names[QUERY_TABLES_BYTES]; /* each with its NUL */
 };
-
-/* In the worker: make the list from the first schema, and keep it current. */
-int unknown_tables_begin(struct unknown_tables *u, const struct changes_query *q, struct differ *differ,
-                         const struct page_source *source, struct output *o);
-void unknown_tables_update(struct unknown_tables *u, const struct schema_change *c, struct output *o);
 
 /* In the daemon: take that frame's bytes. */
 void unknown_tables_take(struct unknown_tables *u, struct wire_blob bytes);

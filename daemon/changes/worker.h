@@ -6,18 +6,7 @@
 #ifndef FLOTILLA_CHANGES_WORKER_H
 #define FLOTILLA_CHANGES_WORKER_H
 
-#include "daemon/changes/query.h"
-
-#define CHANGES_WORKER_NAME "flotilla-changes"
-#define CHANGES_WORKER_FLAG "--changes-worker" /* then the node's directory, and the daemon's pid */
-#define CHANGES_WORKER_FD 3
-
-struct changes_order
-{
-    struct changes_query query;
-    struct changes_place from;
-    uint64_t file_bytes_max; /* of each temporary file */
-};
+#include "daemon/sql/start.h"
 
 int changes_worker_main(int argc, char **argv);
 

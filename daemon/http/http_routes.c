@@ -19,7 +19,7 @@
 #include "daemon/http/http.h"
 #include "daemon/http/status_json.h"
 #include "daemon/http/visible.h"
-#include "daemon/sql/hrana.h"
+#include "daemon/sql/hrana_code.h"
 #include "daemon/members/encryption.h"
 
 /* ---- Replies ------------------------------------------------------------- */

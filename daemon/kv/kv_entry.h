@@ -8,8 +8,6 @@
 
 #include "daemon/sql/frames.h"
 
-#define KV_LIMIT_DEFAULT 100
-#define KV_LIMIT_MAX 1000
 #define KV_PAGE_BYTES (1u << 20)
 #define KV_ENTRY_MAX (5u << 20)
 

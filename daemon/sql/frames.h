@@ -53,6 +53,16 @@
 #define SQL_FRAME_MAX (8u << 20)
 #define SQL_FRAME_HEADER 4
 
+#define KV_KEY_MAX 1024
+#define KV_LIMIT_DEFAULT 100
+#define KV_LIMIT_MAX 1000
+
+/* A key (workers/sql/query.h) that names no file begins with this, and "SERIAL.TXID.CHECKSUM" of a struct spot. */
+#define SQL_PAST_MARK "@"
+
+#define SQL_PAST_DAMAGED "history_damaged"
+#define SQL_PAST_LOST "no_history"
+
 /* Connections of a service. Writers that wait must not stop readers, nor
  * readers that wait for the leader those who do not: each kind has its own.
  * So have streams, which keep theirs from one request to the next. */

@@ -1,5 +1,4 @@
-/* Hrana, the protocol of libSQL's clients: versions 2 and 3 over HTTP, as JSON. In the worker
- * process, but for hrana_code.
+/* Hrana, the protocol of libSQL's clients: versions 2 and 3 over HTTP, as JSON.
  *
  * A pipeline is a list of requests with one result for each; one that fails does not stop the next.
  * A cursor is a single batch whose results are lines. Both are answered as a whole, when all is
@@ -31,9 +30,6 @@ void hrana_put_row(struct sql_slot *k, sqlite3_stmt *st);
 int hrana_bind(struct sql_slot *k, sqlite3_stmt *st, const json_t *stmt);
 
 /* ---- hrana_error.c ---- */
-
-/* What the clients call one of our error codes, such as "timeout". Returns out. */
-const char *hrana_code(const char *code, wire_str out);
 
 /* {"message", "code", "extended_code"} for e, which explains SQLite's code rc. commit names the
  * transaction if its outcome is unknown. FLO_TOOBIG, FLO_NOMEM. */

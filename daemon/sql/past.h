@@ -7,12 +7,6 @@
 
 #include "daemon/sql/slot.h"
 
-/* A key (query.h) that names no file begins with this, and "SERIAL.TXID.CHECKSUM" of a struct spot. */
-#define SQL_PAST_MARK "@"
-
-#define SQL_PAST_DAMAGED "history_damaged"
-#define SQL_PAST_LOST "no_history"
-
 bool sql_past_is_wanted(const struct sql_request *r);
 
 /* Sets k->connection.past. Returns SQLite's code. */

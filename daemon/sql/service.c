@@ -12,7 +12,6 @@
 #include <sys/random.h>
 
 #include "lib/base/error.h"
-#include "daemon/sql/slot.h"
 
 #define TICK_MS 20
 #define LINGER_MS 100 /* a script's next statement is refused, and goes elsewhere; a closed connection would leave it unknown */

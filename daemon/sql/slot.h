@@ -20,7 +20,6 @@
 #include "daemon/sql/guard.h"
 #include "daemon/sql/frames.h"
 
-#define KV_KEY_MAX 1024
 #define SQL_RESULT_MAX (7u << 20) /* of an answer's rows */
 #define SQL_STUCK_MS 1000         /* for a statement to notice that it must end */
 #define SQL_COMPILED 24           /* statements that a connection keeps */

@@ -13,10 +13,7 @@
 
 #include <sqlite3.h>
 
-#define SQL_WORKER_FLAG "--kv-worker"
-#define SQL_WORKER_NAME "flotilla-kv"
-#define SQL_WORKER_FD 3
-#define SQL_ANY_DATABASE "*.db"
+#include "daemon/sql/start.h"
 
 struct worker_process;
 

@@ -1,5 +1,5 @@
 /* SQLite's b-trees: https://www.sqlite.org/fileformat2.html. No byte of a page is trusted.
- * Errors, here and in the rest of this folder, are those of differ.h. */
+ * Errors, here and in the rest of this folder, are those of change.h. */
 #ifndef FLOTILLA_BTREE_H
 #define FLOTILLA_BTREE_H
 

@@ -3,7 +3,7 @@
 #define FLOTILLA_LAYOUT_H
 
 #include "lib/btree/btree.h"
-#include "lib/btree/differ.h"
+#include "lib/btree/change.h"
 
 struct column
 {

@@ -2,7 +2,7 @@
 
 noinst_LIBRARIES += lib/btree/libbtree.a
 lib_btree_libbtree_a_SOURCES = \
-    lib/btree/btree.c lib/btree/btree.h \
+    lib/btree/btree.c lib/btree/btree.h lib/btree/change.h \
     lib/btree/differ.c lib/btree/differ.h \
     lib/btree/key_file.c lib/btree/key_file.h \
     lib/btree/layout.c lib/btree/layout.h \

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <xxhash.h>
 
+#include "lib/btree/differ.h"
 #include "lib/btree/layout.h"
 #include "lib/btree/wipe.h"
 #include "lib/base/error.h"

@@ -12,9 +12,12 @@
 #include <string.h>
 
 #include "lib/base/error.h"
+#include "lib/history/io.h"
+#include "lib/history/track.h"
 #include "daemon/base/node.h"
 #include "daemon/changes/consumers.h"
-#include "daemon/changes/event.h"
+#include "daemon/changes/event_ends.h"
+#include "daemon/changes/unknown_tables.h"
 #include "daemon/http/access.h"
 #include "daemon/http/reset.h"
 #include "daemon/http/status_json.h"

@@ -26,9 +26,7 @@
 #include "daemon/http/http_routes.h"
 #include "daemon/http/relay.h"
 #include "daemon/http/status_json.h"
-#include "daemon/kv/kv_entry.h"
 #include "daemon/sql/service.h"
-#include "daemon/sql/slot.h"
 
 #define UUID_LEN 36
 

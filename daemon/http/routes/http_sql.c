@@ -15,9 +15,7 @@
 #include "daemon/history/history.h"
 #include "daemon/http/forward.h"
 #include "daemon/http/http_routes.h"
-#include "daemon/sql/past.h"
 #include "daemon/sql/service.h"
-#include "daemon/sql/slot.h"
 #include "daemon/writers/lease.h"
 #include "lib/history/reach.h"
 
