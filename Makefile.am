@@ -31,7 +31,9 @@ include lib/history/local.mk
 include lib/btree/local.mk
 include lib/dialect/local.mk
 include lib/archive/local.mk
+include lib/worker/local.mk
 include ext/local.mk
+include workers/local.mk
 include sql/local.mk
 include daemon/http/page/local.mk
 include daemon/local.mk

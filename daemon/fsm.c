@@ -12,7 +12,7 @@
 
 #include "lib/format/entry.h"
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/config/config.h"
 #include "daemon/db/db.h"

@@ -1,7 +1,7 @@
 /* How the parts of a node reach later ones: struct node_hooks. */
 #include "lib/format/entry.h"
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/changes/pull.h"
 #include "daemon/clients/session.h"
 #include "daemon/db/files/folders.h"

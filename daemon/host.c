@@ -17,7 +17,7 @@
 
 #include "lib/base/error.h"
 #include "daemon/base/descriptors.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/manual.h"
 #include "daemon/clients/node_status.h"
 #include "daemon/db/db_facts.h"
@@ -39,7 +39,7 @@
 #include "daemon/fsm.h"
 #include "daemon/http/http.h"
 #include "daemon/sql/service.h"
-#include "daemon/sql/start.h"
+#include "lib/worker/start.h"
 #include "daemon/members/encryption.h"
 #include "daemon/members/identity.h"
 #include "daemon/members/removal.h"

@@ -1,7 +1,7 @@
 /* flotillad: hosts one node. Exit codes: 0 stopped, 2 usage or configuration
  * or something is in use, 75 see start_failed(); doc/flotillad.8. Started by itself with
  * --kv-worker, --changes-worker or --watchdog-of, it is one of the daemon's other processes;
- * daemon/sql/worker.h, daemon/changes/worker.h, daemon/base/watchdog.h. For --fork-data and --leave-data, see
+ * workers/sql/worker.h, workers/changes/worker.h, daemon/base/watchdog.h. For --fork-data and --leave-data, see
  * daemon/fork.h and daemon/leave.h. */
 #include <assert.h>
 #include <malloc.h>
@@ -20,18 +20,18 @@
 #include "lib/directory/home_record.h"
 #include "lib/base/sigbus.h"
 #include "daemon/base/descriptors.h"
-#include "daemon/base/log.h"
-#include "daemon/base/log_file.h"
-#include "daemon/base/owner.h"
+#include "lib/worker/log.h"
+#include "lib/worker/log_file.h"
+#include "lib/worker/owner.h"
 #include "daemon/base/settings/settings.h"
 #include "daemon/base/watchdog.h"
-#include "daemon/changes/worker.h"
+#include "workers/changes/worker.h"
 #include "daemon/db/files/local_scan.h"
 #include "daemon/fork.h"
 #include "daemon/host.h"
-#include "daemon/kv/kv_table.h"
+#include "workers/kv/kv_table.h"
 #include "daemon/leave.h"
-#include "daemon/sql/worker.h"
+#include "workers/sql/worker.h"
 #include "daemon/recover.h"
 #include "lib/dialect/library.h"
 

@@ -1,5 +1,5 @@
 /* Compares a survivor with the archive; see survivor.h. The daemon cannot read archives, so it asks
- * flotilla-survey (lib/archive/main.c) where each line ends. */
+ * flotilla-survey (workers/archiver/main.c) where each line ends. */
 #include <inttypes.h>
 #include <spawn.h>
 #include <stdlib.h>

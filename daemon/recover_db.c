@@ -8,7 +8,7 @@
 #include "lib/format/parcel.h"
 #include "lib/base/plain_text.h"
 #include "lib/replica/replica.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 
 #define OPEN_WAIT_MS 2000

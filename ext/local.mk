@@ -7,30 +7,22 @@
 sqliteextdir = $(libdir)/sqlite3
 sqliteext_PROGRAMS = ext/flotilla.so
 extension_sources = \
-    ext/lock/wait_limit.c ext/lock/wait_limit.h \
-    ext/commit/commit.c ext/host/sqlite_private.c ext/host/vdbe.c ext/host/vdbe.h \
-    ext/create/create.c ext/create/create_adopt.c ext/create/create_lock.c ext/create/create_pages.c ext/create/create_wal.c \
-    ext/flotilla.c ext/internal.h \
-    ext/fork.c ext/host/host_sqlite.c ext/host/host_sqlite.h \
-    ext/lock/fresh.c ext/functions.c ext/changes.c \
-    ext/guest/leader_link.c ext/guest/leader_link.h ext/guest/leader_link_connect.c ext/guest/leader_link_impl.h \
-    ext/index.c ext/index.h ext/commit/group_commit.c \
-    ext/commit/careful.c ext/commit/appends.c ext/commit/updates.c \
-    ext/commit/last_commit.c ext/commit/rerun.c ext/lock/statement.c \
-    ext/host/file_mutex.c ext/join.c \
-    ext/commit/joint.c ext/commit/joint.h \
-    ext/lock/lock.c ext/lock/lock_ahead.c ext/lock/lock_impl.h \
-    ext/lock/lock_attempt.c ext/lock/lock_files.c ext/lock/lock_read.c ext/lock/lock_request.c ext/lock/lock_reserve.c \
-    ext/checkpoint.c ext/checkpoint.h ext/fold.c \
-    ext/options.c ext/page_check.c ext/page_check.h ext/host/pager.c \
-    ext/registry.c \
-    ext/replicated.c \
-    ext/run/run.h ext/run/run_methods.c ext/run/run_rules.c ext/run/run_vfs.c \
+    ext/changes.c ext/checkpoint.c ext/checkpoint.h ext/flotilla.c ext/fold.c ext/fork.c ext/functions.c \
+    ext/index.c ext/index.h ext/internal.h ext/join.c ext/options.c ext/page_check.c ext/page_check.h ext/registry.c \
+    ext/replicated.c ext/vfs.c ext/vtab.c ext/walfile.c \
+    ext/commit/appends.c ext/commit/careful.c ext/commit/commit.c ext/commit/group_commit.c \
+    ext/commit/joint.c ext/commit/joint.h ext/commit/last_commit.c ext/commit/rerun.c \
+    ext/commit/transaction.c ext/commit/transaction.h ext/commit/updates.c \
+    ext/create/create.c ext/create/create_adopt.c ext/create/create_lock.c ext/create/create_pages.c \
+    ext/create/create_wal.c \
     ext/guest/failover.c ext/guest/failover.h ext/guest/failover_commit.c ext/guest/failover_impl.h \
-    ext/commit/transaction.c ext/commit/transaction.h \
-    ext/vfs.c \
-    ext/vtab.c \
-    ext/walfile.c
+    ext/guest/leader_link.c ext/guest/leader_link.h ext/guest/leader_link_connect.c ext/guest/leader_link_impl.h \
+    ext/host/file_mutex.c ext/host/host_sqlite.c ext/host/host_sqlite.h ext/host/pager.c ext/host/sqlite_private.c \
+    ext/host/vdbe.c ext/host/vdbe.h \
+    ext/lock/fresh.c ext/lock/lock.c ext/lock/lock_ahead.c ext/lock/lock_attempt.c ext/lock/lock_files.c \
+    ext/lock/lock_impl.h ext/lock/lock_read.c ext/lock/lock_request.c ext/lock/lock_reserve.c ext/lock/statement.c \
+    ext/lock/wait_limit.c ext/lock/wait_limit.h \
+    ext/run/run.h ext/run/run_methods.c ext/run/run_rules.c ext/run/run_vfs.c
 # packaging/npm/install.js compiles lib/ and ext/ in the same way. package.json leaves out some files of lib/ that
 # only the programs use.
 ext_flotilla_so_SOURCES = $(extension_sources) \

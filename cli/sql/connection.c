@@ -1,4 +1,4 @@
-/* The connection that a node runs our statements on (daemon/sql/script.h).
+/* The connection that a node runs our statements on (workers/sql/script.h).
  *
  * While it has a transaction, temporary tables, options or unsent rows, one node keeps it, and it
  * needs signs of life. At other times its baton holds all its state, and it outlives any node. */

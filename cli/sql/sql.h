@@ -57,7 +57,7 @@ struct sql_connection
     char *baton;       /* of a stream that one node keeps for us; or NULL */
     char *counters;    /* else the baton that any node takes; NULL at first */
     bool has_settings; /* the stream has temporary tables or options */
-    bool yields;       /* the node takes queries together; see daemon/sql/script.h */
+    bool yields;       /* the node takes queries together; see workers/sql/script.h */
     bool is_printing;  /* more rows may be waiting on the node */
     bool is_in_doubt;  /* the last request may have committed, even if the state is SQL_ROLLED_BACK */
     uint64_t answered_ms;
@@ -119,7 +119,7 @@ json_t *sql_rows(json_t *answer);
 void sql_connection_init(struct sql *s);
 void sql_connection_close(struct sql *s); /* rolls back */
 
-/* Send steps, which are taken over, as daemon/sql/script.h describes. Returns the exit code without
+/* Send steps, which are taken over, as workers/sql/script.h describes. Returns the exit code without
  * a complaint. The caller closes r; after an error it complains, and then calls sql_tell_loss. */
 int sql_exchange(struct sql *s, json_t *steps, const char *pending, struct sql_request *r);
 

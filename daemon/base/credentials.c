@@ -18,7 +18,7 @@
 #include "lib/base/error.h"
 #include "lib/directory/nodefile.h"
 #include "daemon/base/group_token.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "lib/trust/guest_keys.h"
 #include "lib/trust/issue.h"
 

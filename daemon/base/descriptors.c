@@ -7,7 +7,7 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 
 #define RESERVED 96
 #define PER_DATABASE 8 /* database, WAL, shared memory, positions, fence; views */

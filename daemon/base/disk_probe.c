@@ -11,7 +11,7 @@
 #include "lib/base/dirfile.h"
 #include "lib/base/error.h"
 #include "lib/base/fileio.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/shortage.h"
 #include "daemon/status/sickness.h"
 

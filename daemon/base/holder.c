@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "daemon/base/events.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 
 #define USERS_MAX 2000 /* that are searched */
 

@@ -13,7 +13,7 @@
 #include <string.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 
 #define READ_CHUNK (64u << 10)
 #define GATHER_MAX (64u << 10) /* then they are sent */

@@ -3,7 +3,7 @@
  * Each folder uses only those before it in this list; tests/layers checks that:
  *
  *   status/   what is healthy: pure rules over plain data
- *   base/     links, settings, certificates, local users, budgets, log, workers, watchdog; this file
+ *   base/     links, settings, certificates, local users, budgets, threads, watchdog; this file
  *   journal/  raft's log, term, vote and snapshots on the disk
  *   migrate/  raft's files of the first release, read once
  *   transport/ the connections between nodes
@@ -14,9 +14,8 @@
  *   config/   the cluster's settings, and changes of settings while the node runs
  *   programs/ the leases of programs that run on one node at a time
  *   leader/   what the leader does: the write locks, proposals, changes of members, guests
- *   sql/      the engine of SQL over HTTP, and its worker processes
+ *   sql/      the queues of SQL over HTTP and of the key-value API, and their worker processes
  *   changes/  streams of changed rows: their worker processes, cursors and consumers
- *   kv/       the key-value API, on the engine in sql/
  *   writers/  this node's leases of write locks, its clients' turns, and their commits
  *   clients/  sessions of the extension; draining
  *   http/     HTTP

@@ -10,7 +10,7 @@
 
 #include "lib/base/db_name.h"
 #include "lib/format/parcel.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 
 #define OPEN_BITS (S_IRWXG | S_IRWXO)
 

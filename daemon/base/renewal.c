@@ -9,7 +9,7 @@
 
 #include "lib/base/dirfile.h"
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "lib/trust/issue.h"
 #include "lib/trust/renew.h"
 

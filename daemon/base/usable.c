@@ -10,7 +10,7 @@
 
 #include "lib/base/dirfile.h"
 #include "lib/base/error.h"
-#include "daemon/base/owner.h"
+#include "lib/worker/owner.h"
 
 static int check(const char *dir, const char *file, char *why, size_t size)
 {

@@ -18,7 +18,7 @@
 #include "lib/directory/nodefile.h"
 #include "lib/base/perms.h"
 #include "lib/directory/read_page.h"
-#include "daemon/base/owner.h"
+#include "lib/worker/owner.h"
 
 /* ---- Who it is ------------------------------------------------------------------------------- */
 

@@ -13,7 +13,7 @@
 
 #include "lib/base/error.h"
 #include "lib/base/process_state.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 
 #define LOOKS 10 /* without a word, and the daemon hangs */
 

@@ -12,7 +12,7 @@
 #include <uv.h>
 
 #include "daemon/base/share.h"
-#include "daemon/changes/query.h"
+#include "lib/worker/query.h"
 
 #define SOURCES_MAX 256
 #define SOURCES_FOR_ADMINS 64 /* of those */

@@ -1,10 +1,10 @@
-/* A source's worker (daemon/changes/worker.h) as the daemon sees it. */
+/* A source's worker (workers/changes/worker.h) as the daemon sees it. */
 #include "lib/base/error.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/base/node.h"
 #include "daemon/base/subprocess.h"
 #include "daemon/changes/source.h"
-#include "daemon/sql/start.h"
+#include "lib/worker/start.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/history/history.h"
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/history/history.h"
 

@@ -11,8 +11,8 @@
 
 #include "daemon/base/share.h"
 #include "daemon/changes/backlog.h"
-#include "daemon/changes/query.h"
-#include "daemon/changes/unknown_tables.h"
+#include "lib/worker/query.h"
+#include "lib/worker/unknown_tables.h"
 #include "daemon/members/peers.h"
 
 struct changes_source

@@ -21,7 +21,7 @@
 #include "lib/base/error.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/base/link.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/changes/pull.h"
 #include "daemon/clients/session_impl.h"

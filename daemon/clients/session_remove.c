@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/db.h"
 #include "daemon/db/files/drop.h"

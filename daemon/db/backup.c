@@ -28,7 +28,7 @@
 #include "lib/base/moment.h"
 #include "lib/replica/replica.h"
 #include "lib/format/wal.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/catch_up.h"
 #include "daemon/db/db.h"

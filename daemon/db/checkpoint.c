@@ -40,7 +40,7 @@
 #include "lib/base/process_state.h"
 #include "lib/replica/replica.h"
 #include "lib/format/wal.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/db/db.h"
 #include "daemon/members/peers.h"
 #include "daemon/status/notices.h"

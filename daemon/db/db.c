@@ -10,7 +10,7 @@
 #include "lib/base/error.h"
 #include "lib/directory/newfile.h"
 #include "daemon/base/descriptors.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_facts.h"
 #include "daemon/db/db_sleep.h"

@@ -6,7 +6,7 @@
 
 #include "lib/directory/db_place.h"
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
 

@@ -11,7 +11,7 @@
 #include "lib/base/dirfile.h"
 #include "lib/base/error.h"
 #include "daemon/base/descriptors.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
 #include "daemon/db/log/db_lack.h"

@@ -21,7 +21,7 @@
 #include <string.h>
 #include <sys/statvfs.h>
 
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/members/handover.h"
 #include "daemon/members/voters.h"
 

@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/db/db.h"
 
 #define RENEW_MS 40

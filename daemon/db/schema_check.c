@@ -9,7 +9,7 @@
 
 #include "lib/base/buf.h"
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "lib/dialect/dialect.h"
 #include "lib/dialect/library.h"
 #include "lib/history/page_source.h"

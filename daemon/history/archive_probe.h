@@ -1,5 +1,5 @@
 /* A voter that does not lead finds out now and then whether it could write the archive. It runs
- * the archiver as flotilla-probe (lib/archive/main.c) for that. Ready when zeroed. Loop thread only. */
+ * the archiver as flotilla-probe (workers/archiver/main.c) for that. Ready when zeroed. Loop thread only. */
 #ifndef FLOTILLA_ARCHIVE_PROBE_H
 #define FLOTILLA_ARCHIVE_PROBE_H
 

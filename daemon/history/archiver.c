@@ -1,4 +1,4 @@
-/* See archiver.h. The lines that the two say to each other are listed in lib/archive/main.c. */
+/* See archiver.h. The lines that the two say to each other are listed in workers/archiver/main.c. */
 #include "daemon/history/archiver.h"
 
 #include <inttypes.h>
@@ -13,7 +13,7 @@
 #include "lib/base/error.h"
 #include "lib/base/plain_text.h"
 #include "lib/base/sibling.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/history/history.h"
 #include "daemon/members/members.h"
@@ -498,7 +498,7 @@ void archiver_close(struct archiver *a)
 
 void archiver_locate(char program[PATH_MAX])
 {
-    static const char *const folders[] = {"../lib/archive", "../libexec/flotilla", NULL};
+    static const char *const folders[] = {"../workers/archiver", "../libexec/flotilla", NULL};
 
     snprintf(program, PATH_MAX, FLOTILLA_LIBEXECDIR "/" NAME);
     (void)sibling_find(NAME, folders, X_OK, program); /* if not found, the installed path stays */

@@ -1,4 +1,4 @@
-/* The process that sends the history to the archive (lib/archive/main.c), as the daemon sees it. It runs
+/* The process that sends the history to the archive (workers/archiver/main.c), as the daemon sees it. It runs
  * while this node leads, and is started again when it ends. All that it knows it finds in the archive
  * and in the tracks, so it can be killed at any moment. Loop thread only. */
 #ifndef FLOTILLA_ARCHIVER_H

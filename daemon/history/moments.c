@@ -13,7 +13,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/error.h"
 #include "lib/base/perms.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/catch_up.h"
 #include "daemon/db/db.h"

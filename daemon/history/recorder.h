@@ -141,7 +141,7 @@ void recorder_end_roll_call(struct recorder *r);
 void recorder_distrust(struct recorder *r, const char *db, uint32_t serial);
 
 /* Write what was given. Appends to `changed`, unless that is NULL, a line for the archiver about each
- * database that has changed or was shown (lib/archive/main.c). False: out of memory for those. */
+ * database that has changed or was shown (workers/archiver/main.c). False: out of memory for those. */
 bool recorder_flush(struct recorder *r, struct buf *changed);
 
 /* Only write it. The next recorder_flush does the rest. */

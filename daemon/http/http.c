@@ -35,7 +35,7 @@
 #include "lib/base/error.h"
 #include "lib/directory/nodefile.h"
 #include "daemon/base/credentials.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/backup.h"
 #include "daemon/history/moments.h"

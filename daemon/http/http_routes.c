@@ -11,7 +11,7 @@
 #include <uv.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/node_status.h"
 #include "daemon/db/catalog.h"
@@ -19,7 +19,7 @@
 #include "daemon/http/http.h"
 #include "daemon/http/status_json.h"
 #include "daemon/http/visible.h"
-#include "daemon/sql/hrana_code.h"
+#include "lib/worker/hrana_code.h"
 #include "daemon/members/encryption.h"
 
 /* ---- Replies ------------------------------------------------------------- */

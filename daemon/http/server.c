@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/http/http.h"
 #include "daemon/http/places.h"
 

@@ -21,7 +21,7 @@
 #include "daemon/base/credentials.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/base/link.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/repair/resync.h"

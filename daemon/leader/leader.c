@@ -17,7 +17,7 @@
 #include <stdio.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/db/db.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/leader/client_links.h"

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/db/log/db_lack.h"
 #include "daemon/db/parcels/parcel_replicate.h"
 #include "daemon/db/parcels/parcels.h"

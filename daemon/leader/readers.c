@@ -2,7 +2,7 @@
 #include "daemon/leader/readers.h"
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/db/db.h"
 #include "daemon/leader/leader_impl.h"
 #include "daemon/members/early_commit.h"

@@ -13,7 +13,7 @@
 #include "lib/directory/nodefile.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/link.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/manual.h"
 #include "daemon/base/node.h"
 #include "daemon/members/members.h"

@@ -1,7 +1,7 @@
 /* See handover.h. */
 #include "daemon/members/handover.h"
 
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/members/voters.h"
 

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/members/encryption.h"
 #include "daemon/members/handover.h"
 #include "daemon/members/presence.h"

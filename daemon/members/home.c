@@ -10,7 +10,7 @@
 #include "lib/base/dirfile.h"
 #include "lib/base/error.h"
 #include "lib/directory/nodefile.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/journal/journal.h"
 #include "daemon/members/members.h"

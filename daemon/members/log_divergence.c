@@ -12,7 +12,7 @@
 #include "lib/base/dirfile.h"
 #include "lib/base/error.h"
 #include "daemon/base/disk_probe.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/raft/begin.h"
 #include "daemon/members/read_index.h"

@@ -8,7 +8,7 @@
 #include "lib/base/error.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/link.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/registry.h"

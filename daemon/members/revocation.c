@@ -9,7 +9,7 @@
 #include "lib/base/dirfile.h"
 #include "lib/base/error.h"
 #include "daemon/base/credentials.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/members/peers.h"
 

@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/members/handover.h"
 #include "daemon/members/members.h"
 #include "daemon/raft/raft_guard.h"

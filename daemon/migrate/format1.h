@@ -18,7 +18,7 @@
  *
  * This is the only migration. Other old data is read in place: entries (lib/format/entry.h), manifests and
  * fsm_covers (daemon/fsm.h), -pos files (lib/format/posfile.h), fences (lib/replica/fence.h), tracks and groups
- * (daemon/history/), archives (lib/archive/), cursors (daemon/changes/event.c) and certificates (trust/). */
+ * (daemon/history/), archives (lib/archive/), cursors (workers/changes/event.c) and certificates (trust/). */
 #ifndef FLOTILLA_FORMAT1_H
 #define FLOTILLA_FORMAT1_H
 

@@ -12,7 +12,7 @@
 #include <string.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/members/confirmation.h"
 #include "daemon/members/peers.h"

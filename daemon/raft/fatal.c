@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 
 [[noreturn]] void raft_fatal(const char *op, const char *why)
 {

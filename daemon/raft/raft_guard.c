@@ -36,7 +36,7 @@
 #include <string.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/raft/fatal.h"
 #include "daemon/raft/messages.h"
 

@@ -23,7 +23,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/raft/fatal.h"
 #include "daemon/raft/messages.h"
 

@@ -18,7 +18,7 @@
 #include <string.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/raft/fatal.h"
 
 #define RUNS_MAX 64              /* appends in one write */

@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/raft/fatal.h"
 #include "daemon/raft/messages.h"
 #include "daemon/raft/streams_impl.h"

@@ -12,7 +12,7 @@
 #include <string.h>
 
 #include "lib/base/error.h"
-#include "daemon/sql/start.h"
+#include "lib/worker/start.h"
 
 unsigned sql_backoff_ms = 100;
 

@@ -51,8 +51,8 @@
 #include <uv.h>
 
 #include "daemon/base/share.h"
-#include "daemon/sql/frames.h"
-#include "daemon/base/log.h"
+#include "lib/worker/frames.h"
+#include "lib/worker/log.h"
 #include "daemon/status/status.h"
 
 #define SQL_BACKOFF_MAX_MS 5000

@@ -20,7 +20,7 @@
 #include <string.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/transport/guest_seal.h"
 
 #define HANDSHAKES_MAX 64

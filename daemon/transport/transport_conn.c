@@ -18,7 +18,7 @@
 #include <sys/socket.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 
 #define USER_TIMEOUT_MS 10000
 #define KEEPALIVE_SECONDS 5

@@ -18,7 +18,7 @@
 #include <string.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/owner_of.h"
 #include "daemon/status/notices.h"
 

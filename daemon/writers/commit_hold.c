@@ -5,7 +5,7 @@
  *  - once raft's log has passed its txid, no leader can commit it, and the deadline counts again
  *  - if its clients are gone, it is given up after HELD_MS, or at once without a leader. The
  *    program may be running on another node by now, and its old write must not arrive later */
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/writers/lease_impl.h"
 
 #define HELD_MS 1000

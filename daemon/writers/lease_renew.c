@@ -8,7 +8,7 @@
  *    For clients of this node that want it, the lease gives it back itself */
 #include <stdio.h>
 
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/writers/lease_impl.h"
 
 #define PARTS 8

@@ -205,7 +205,7 @@ check_PROGRAMS += $(cluster_programs)
 cluster-programs: $(cluster_programs)
 .PHONY: cluster-programs
 
-# For tests/late. It is beside daemon/, because a daemon looks for ../lib/archive/flotilla-archiver.
+# For tests/late. It is beside daemon/, because a daemon looks for ../workers/archiver/flotilla-archiver.
 late_flotillad_SOURCES = daemon/main.c tests/cluster/late.c
 late_flotillad_LDFLAGS = $(AM_LDFLAGS) $(wrap)db_claim $(wrap)raft_barrier \
 	$(wrap)replica_restart_wal_now

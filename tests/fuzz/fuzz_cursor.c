@@ -7,7 +7,7 @@
 
 #include "lib/base/error.h"
 #include "daemon/changes/backlog.h"
-#include "daemon/changes/query.h"
+#include "lib/worker/query.h"
 #include "tests/fuzz/fuzz.h"
 
 static void as_cursor(const uint8_t *data, size_t n)

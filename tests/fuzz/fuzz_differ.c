@@ -1,4 +1,4 @@
-/* Rows from pages (lib/btree/differ.h). The input is a log: each frame is a byte and a page of 512 bytes.
+/* Rows from pages (workers/changes/differ.h). The input is a log: each frame is a byte and a page of 512 bytes.
  * The byte is the page's number minus 1, plus COMMIT, plus RESUME if a new differ is to take over.
  *
  *  - only pages that exist are read, and every step ends
@@ -9,7 +9,7 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "lib/btree/differ.h"
+#include "workers/changes/differ.h"
 #include "lib/btree/layout.h"
 #include "lib/btree/wipe.h"
 #include "lib/base/error.h"

@@ -27,9 +27,9 @@
 #include "daemon/db/upkeep.h"
 #include "daemon/http/forward.h"
 #include "daemon/http/places.h"
-#include "daemon/kv/kv_entry.h"
+#include "workers/kv/kv_entry.h"
 #include "daemon/sql/service.h"
-#include "daemon/sql/slot.h"
+#include "workers/sql/slot.h"
 #include "daemon/leader/membership.h"
 #include "daemon/http/http.c" /* answer() and completed() are its own */
 #include "tests/fuzz/fuzz.h"

@@ -1,7 +1,7 @@
-/* The key-value worker's parsers (daemon/sql/frames.h, daemon/kv/kv_entry.h), and SQL
- * from those who may only read (daemon/sql/query.h). The first byte says what the rest
+/* The key-value worker's parsers (lib/worker/frames.h, workers/kv/kv_entry.h), and SQL
+ * from those who may only read (workers/sql/query.h). The first byte says what the rest
  * is: 0 a stream of frames, 1 the body of a POST, 2 of a PUT, 3 of a request for SQL, 4
- * its statements alone, 5 of a pipeline (daemon/sql/hrana.h), 6 of a cursor.
+ * its statements alone, 5 of a pipeline (workers/sql/hrana.h), 6 of a cursor.
  *
  *  - frames that decode encode to the same bytes, and what is in them is in
  *    range; the beginning of a frame is never an error
@@ -19,9 +19,9 @@
 
 #include "lib/base/error.h"
 #include "daemon/sql/service.h"
-#include "daemon/kv/kv_entry.h"
-#include "daemon/sql/query.h"
-#include "daemon/sql/slot.h"
+#include "workers/kv/kv_entry.h"
+#include "workers/sql/query.h"
+#include "workers/sql/slot.h"
 #include "tests/fuzz/fuzz.h"
 
 /* ---- Frames -------------------------------------------------------------- */

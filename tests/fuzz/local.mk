@@ -81,7 +81,8 @@ FUZZ_CFLAGS = -g -O1 -fno-omit-frame-pointer \
     -fsanitize=address,undefined -fno-sanitize-recover=undefined
 FUZZ_LIBRARY = $(patsubst %.c,fuzz-build/%.o,$(filter %.c, \
     $(lib_libcore_a_SOURCES) $(lib_trust_libtrust_a_SOURCES) $(lib_btree_libbtree_a_SOURCES) \
-    $(lib_history_libtrack_a_SOURCES) $(lib_archive_libstore_a_SOURCES) $(daemon_libdaemon_a_SOURCES)) \
+    $(lib_history_libtrack_a_SOURCES) $(lib_archive_libstore_a_SOURCES) $(daemon_libdaemon_a_SOURCES) \
+    $(lib_worker_libworker_a_SOURCES) $(workers_libworkers_a_SOURCES)) \
     $(filter %.c,$(lib_dialect_libdialect_a_SOURCES)) $(FUZZ_PROMPT) $(FUZZ_UNDO) tests/fuzz/fixture.c)
 
 fuzz-build/%.o: $(srcdir)/%.c
@@ -91,7 +92,7 @@ fuzz-build/%.o: $(srcdir)/%.c
 	    -fsanitize=fuzzer-no-link -MMD -c -o $@ $<
 
 fuzz-build/daemon/base/settings/settings.o: version.h
-fuzz-build/daemon/kv/kv_table.o: daemon/kv/kv_schema.h
+fuzz-build/workers/kv/kv_table.o: workers/kv/kv_schema.h
 fuzz-build/daemon/http/routes/http_page.o: daemon/http/page_files.h
 
 fuzz-build/libfuzz.a: $(FUZZ_LIBRARY)

@@ -6,7 +6,7 @@
 #include <sys/stat.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/clients/drain.h"
 #include "daemon/host.h"
 #include "daemon/leader/leader.h"

@@ -4,7 +4,7 @@
 #define FLOTILLA_TESTS_PAST_MODEL_H
 
 #include "lib/archive/choice.h"
-#include "lib/archive/feed.h"
+#include "workers/archiver/feed.h"
 #include "daemon/history/recorder.h"
 #include "lib/history/rewind.h"
 

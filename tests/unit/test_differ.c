@@ -12,7 +12,7 @@
 #include <cmocka.h>
 #include <xxhash.h>
 
-#include "lib/btree/differ.h"
+#include "workers/changes/differ.h"
 #include "lib/base/error.h"
 #include "lib/base/moment.h"
 #include "tests/unit/effort.h"

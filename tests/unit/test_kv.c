@@ -31,9 +31,9 @@
 
 #include "lib/base/error.h"
 #include "daemon/sql/service.h"
-#include "daemon/kv/kv_table.h"
-#include "daemon/sql/slot.h"
-#include "daemon/sql/worker.h"
+#include "workers/kv/kv_table.h"
+#include "workers/sql/slot.h"
+#include "workers/sql/worker.h"
 #include "tests/unit/kind.h"
 
 /* ---- Fixture: workers that behave badly ---------------------------------- */

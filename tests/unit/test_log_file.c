@@ -1,4 +1,4 @@
-/* A log file whose disk hangs (daemon/base/log_file.h). A full pipe stands in for that disk. */
+/* A log file whose disk hangs (lib/worker/log_file.h). A full pipe stands in for that disk. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "daemon/base/log_file.h"
+#include "lib/worker/log_file.h"
 
 #define LINE_BYTES 16
 #define LINES_MAX 1000000

@@ -30,7 +30,7 @@
 
 #include "lib/base/error.h"
 #include "daemon/base/link.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/db/db.h"
 #include "daemon/db/parcels/parcels.h"
 #include "daemon/db/parcels/parcel_replicate.h"

@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "lib/base/plain_text.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 
 static void becomes(const char *text, const char *plain)
 {

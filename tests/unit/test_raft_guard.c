@@ -26,7 +26,7 @@
 #include <unistd.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/raft/backend.h"
 #include "daemon/raft/raft_guard_impl.h"
 #include "daemon/transport/transport.h"

@@ -36,7 +36,7 @@
 #include "lib/base/error.h"
 #include "lib/replica/replica_impl.h"
 #include "daemon/base/link.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/db/db.h"
 #include "daemon/db/repair/db_damage.h"
 #include "daemon/db/repair/resync.h"

@@ -26,7 +26,7 @@
 #include "lib/directory/nodefile.h"
 #include "lib/wire/secure.h"
 #include "daemon/base/credentials.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/transport/tls.h"
 #include "daemon/transport/transport_impl.h"
 #include "lib/trust/issue.h"

@@ -24,7 +24,7 @@
 #include "lib/base/buf.h"
 #include "lib/base/error.h"
 #include "lib/wire/handshake.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/transport/transport.h"
 
 /* --- fixture ------------------------------------------------------------------ */

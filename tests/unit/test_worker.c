@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/worker.h"
 
 /* --- fixture --------------------------------------------------------------- */

@@ -16,7 +16,7 @@
 #include "lib/directory/reserve_mode.h"
 #include "lib/format/setting_lines.h"
 #include "lib/base/units.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 
 
 #define N_SETTINGS 48    /* settings.c asserts it */

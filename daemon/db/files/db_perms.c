@@ -11,7 +11,7 @@
 #include "lib/base/dirfile.h"
 #include "lib/base/error.h"
 #include "lib/directory/nodefile.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/db/db_impl.h"
 #include "daemon/db/files/perms_text.h"
 #include "daemon/members/registry.h"

@@ -10,7 +10,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/db_name.h"
 #include "lib/base/plain_text.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 
 #define PAUSE_MS 2000
 #define PAUSE_PER_NAME_MS 1 /* a name takes some microseconds: below 1% of a core */

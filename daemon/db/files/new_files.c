@@ -21,7 +21,7 @@
 #include "lib/format/posfile.h"
 #include "lib/replica/replica.h"
 #include "daemon/base/credentials.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/base/user.h"
 #include "daemon/db/db.h"

@@ -21,7 +21,7 @@
 #include "lib/format/posfile.h"
 #include "lib/replica/replica.h"
 #include "lib/replica/replica_xattr.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 
 #define SMALL_ENTRIES 128
 #define ENTRY_PAUSE_US 20000       /* between two whole looks, for each entry */

@@ -25,7 +25,7 @@
 
 #include "lib/base/error.h"
 #include "lib/replica/replica.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/db/db_facts.h"
 #include "daemon/db/log/log_tail.h"
 #include "daemon/db/repair/resync.h"

@@ -7,7 +7,7 @@
 
 #include "lib/base/dirfile.h"
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/db/db.h"
 #include "daemon/db/parcels/parcels.h"
 #include "daemon/raft/raft_guard.h"

@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/parcels/parcels.h"

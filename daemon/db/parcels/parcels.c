@@ -16,7 +16,7 @@
 
 #include "lib/base/error.h"
 #include "lib/replica/replica.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/log/lack_file.h"

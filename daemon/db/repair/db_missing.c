@@ -7,7 +7,7 @@
 
 #include "lib/directory/db_place.h"
 #include "lib/format/posfile.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/repair/db_copies.h"
 #include "daemon/db/repair/db_damage.h"

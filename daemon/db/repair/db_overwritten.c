@@ -16,7 +16,7 @@
 #include <stdlib.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
 

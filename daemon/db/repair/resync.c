@@ -28,7 +28,7 @@
 
 #include "lib/base/error.h"
 #include "lib/wire/pages.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/repair/resync_internal.h"

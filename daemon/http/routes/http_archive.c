@@ -14,7 +14,7 @@
 #include <time.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/backup.h"
 #include "daemon/db/catalog.h"

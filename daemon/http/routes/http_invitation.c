@@ -10,7 +10,7 @@
 
 #include "lib/base/error.h"
 #include "daemon/base/credentials.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/http/access.h"
 #include "daemon/members/tokens.h"

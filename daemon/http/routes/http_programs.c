@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "lib/base/error.h"
-#include "daemon/base/log.h"
+#include "lib/worker/log.h"
 #include "daemon/http/http_routes.h"
 #include "daemon/http/status_programs.h"
 #include "daemon/programs/programs.h"

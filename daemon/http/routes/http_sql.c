@@ -151,7 +151,7 @@ void http_sql_explain_drop(struct node *n, struct sql_job *job)
 
 /* ---- Requests -------------------------------------------------------------------------------- */
 
-/* For the worker: see daemon/sql/query.h. */
+/* For the worker: see workers/sql/query.h. */
 static int name_moment(struct sql_job *job, const struct moment_request *m)
 {
     struct position p = m->moment.position;

@@ -1,0 +1,23 @@
+/* How the daemon starts a worker: workers/sql/worker.h, workers/changes/worker.h. */
+#ifndef FLOTILLA_SQL_START_H
+#define FLOTILLA_SQL_START_H
+
+#include "lib/worker/query.h"
+
+#define SQL_WORKER_FLAG "--kv-worker"
+#define SQL_WORKER_NAME "flotilla-kv"
+#define SQL_WORKER_FD 3
+#define SQL_ANY_DATABASE "*.db"
+
+#define CHANGES_WORKER_NAME "flotilla-changes"
+#define CHANGES_WORKER_FLAG "--changes-worker" /* then the node's directory, and the daemon's pid */
+#define CHANGES_WORKER_FD 3
+
+struct changes_order
+{
+    struct changes_query query;
+    struct changes_place from;
+    uint64_t file_bytes_max; /* of each temporary file */
+};
+
+#endif
