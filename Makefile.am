@@ -46,13 +46,14 @@ include packaging/debian/local.mk
 include packaging/tarball/local.mk
 include tests/local.mk
 
-# What --version prints. The file is written only when that changes, and only two sources include it.
+# What --version prints. The file is written only when that changes, and only a few sources include it.
 BUILT_SOURCES += version.h
 version.h: FORCE
 	@commit=$$($(srcdir)/build-aux/commit); \
 	line="#define VERSION_WITH_COMMIT \"$(VERSION)$${commit:++$$commit}\""; \
 	grep -qsxF "$$line" $@ || echo "$$line" >$@
-cli/flotilla-main.$(OBJEXT) daemon/base/settings/settings.$(OBJEXT): version.h
+cli/flotilla-main.$(OBJEXT) daemon/base/settings/settings.$(OBJEXT) \
+    daemon/base/worker_program.$(OBJEXT) workers/main.$(OBJEXT): version.h
 .PHONY: FORCE
 
 CLEANFILES = $(EXTRA_PROGRAMS) $(BUILT_SOURCES)

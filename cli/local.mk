@@ -53,7 +53,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) $(undo_sources) \
     cli/verify/page_stream.c cli/verify/page_stream.h cli/verify/resync_from.c \
     cli/verify/verdicts.c cli/verify/verdicts.h cli/verify/verify_integrity.c cli/verify/verify_integrity.h \
     cli/verify/verify_nodes.c cli/verify/verify_nodes.h cli/verify/verify_show.c
-cli_flotilla_LDADD = lib/btree/libbtree.a cli/checker/libhistory.a lib/dialect/libdialect.a $(TRUST_LIBS) \
+cli_flotilla_LDADD = cli/checker/libhistory.a lib/dialect/libdialect.a $(TRUST_LIBS) \
     $(ARCHIVE_LIBS) $(JANSSON_LIBS) $(CONFIG_LIBS) $(CORE_LIBS) $(EDIT_LIBS) -lpthread
 
 # The unit as a string, for machines on which no package has installed it.

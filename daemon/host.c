@@ -19,6 +19,7 @@
 #include "daemon/base/descriptors.h"
 #include "lib/worker/log.h"
 #include "daemon/base/manual.h"
+#include "daemon/base/worker_program.h"
 #include "daemon/clients/node_status.h"
 #include "daemon/db/db_facts.h"
 #include "daemon/db/db_sleep.h"
@@ -725,7 +726,7 @@ static int start_sql(struct node *n)
 {
     const struct settings *s = &n->settings;
     char path[sizeof s->dir + 8];
-    struct sql_options o = {.program = "/proc/self/exe",
+    struct sql_options o = {.program = worker_program(),
                            .path = path,
                            .name = SQL_ANY_DATABASE,
                            .sql = true,
@@ -748,7 +749,7 @@ static int start_kv(struct node *n)
 {
     const struct settings *s = &n->settings;
     char path[DB_PATH_BYTES];
-    struct sql_options o = {.program = "/proc/self/exe",
+    struct sql_options o = {.program = worker_program(),
                            .path = path,
                            .name = s->kv,
                            .node = s->id,

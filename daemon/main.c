@@ -1,7 +1,6 @@
 /* flotillad: hosts one node. Exit codes: 0 stopped, 2 usage or configuration
  * or something is in use, 75 see start_failed(); doc/flotillad.8. Started by itself with
- * --kv-worker, --changes-worker or --watchdog-of, it is one of the daemon's other processes;
- * workers/sql/worker.h, workers/changes/worker.h, daemon/base/watchdog.h. For --fork-data and --leave-data, see
+ * --watchdog-of, it is the daemon's watchdog; daemon/base/watchdog.h. For --fork-data and --leave-data, see
  * daemon/fork.h and daemon/leave.h. */
 #include <assert.h>
 #include <malloc.h>
@@ -25,13 +24,11 @@
 #include "lib/worker/owner.h"
 #include "daemon/base/settings/settings.h"
 #include "daemon/base/watchdog.h"
-#include "workers/changes/worker.h"
+#include "daemon/base/worker_program.h"
 #include "daemon/db/files/local_scan.h"
 #include "daemon/fork.h"
 #include "daemon/host.h"
-#include "workers/kv/kv_table.h"
 #include "daemon/leave.h"
-#include "workers/sql/worker.h"
 #include "daemon/recover.h"
 #include "lib/dialect/library.h"
 
@@ -114,15 +111,18 @@ static void warn_of_variables(void)
     }
 }
 
-static int choose_sqlite(const struct settings *s)
+/* SQLite, its extensions, and the workers. Returns 0 or the exit code. */
+static int choose_code(const struct settings *s)
 {
     char why[LIBRARY_WHY_BYTES];
 
     /* Or each connection begins with 20 pages of cache, which those of a replica never use. */
     (void)sqlite3_config(SQLITE_CONFIG_PAGECACHE, NULL, 0, 0);
-    return library_choose(s->sqlite_library, s->sqlite_extensions, s->argv, why) && library_check(why)
-               ? 0
-               : settings_fail("%s", why);
+    if (!library_choose(s->sqlite_library, s->sqlite_extensions, s->argv, why) || !library_check(why)) {
+        return settings_fail("%s", why);
+    }
+    int rc = worker_program_open(why, sizeof why);
+    return rc == FLO_OK ? 0 : start_failed(rc, why);
 }
 
 [[noreturn]] static void exit_after_output(int code)
@@ -130,10 +130,6 @@ static int choose_sqlite(const struct settings *s)
     fflush(stdout);
     _exit(code);
 }
-
-/* ext/flotilla.c, which is compiled in for the worker only. */
-int sqlite3_flotilla_init(sqlite3 *db, char **error,
-                          const struct sqlite3_api_routines *api);
 
 int main(int argc, char **argv)
 {
@@ -143,12 +139,6 @@ int main(int argc, char **argv)
     uv_loop_t loop;
     int code;
 
-    if (argc > 1 && strcmp(argv[1], SQL_WORKER_FLAG) == 0) {
-        return sql_worker_main(argc, argv, sqlite3_flotilla_init, kv_worker_serve);
-    }
-    if (argc > 1 && strcmp(argv[1], CHANGES_WORKER_FLAG) == 0) {
-        return changes_worker_main(argc, argv);
-    }
     if (argc > 1 && strcmp(argv[1], WATCHDOG_FLAG) == 0) {
         return watchdog_main(argc, argv);
     }
@@ -161,7 +151,7 @@ int main(int argc, char **argv)
         exit_after_output(leave_data(argv[2]));
     }
     hold_reload(SIG_BLOCK);
-    code = settings_parse_with(&settings, argc, argv, choose_sqlite);
+    code = settings_parse_with(&settings, argc, argv, choose_code);
     if (code >= 0) {
         return code;
     }

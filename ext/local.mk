@@ -42,6 +42,6 @@ else
 EXT_NO_UNDEFINED = -Wl,-z,defs
 endif
 
-# For the daemon: its key-value worker is the same program, started by itself.
+# For flotilla-worker, which has it compiled in.
 noinst_LIBRARIES += ext/libextension.a
 ext_libextension_a_SOURCES = $(extension_sources)

@@ -1,7 +1,7 @@
 # What all tests share: see README.md.
 
 # Of every program that names no libraries of its own: the unit tests.
-LDADD = $(DAEMON_LIBS) $(CMOCKA_LIBS) $(CURL_LIBS) $(EXPAT_LIBS)
+LDADD = workers/libworkers.a $(DAEMON_LIBS) $(CMOCKA_LIBS) $(CURL_LIBS) $(EXPAT_LIBS)
 wrap = -Wl,--wrap=
 
 include tests/unit/local.mk

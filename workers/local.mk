@@ -21,7 +21,10 @@ workers_libworkers_a_SOURCES = \
     workers/sql/worker_slots.c workers/sql/worker_slots.h
 
 workersdir = $(libexecdir)/flotilla
-workers_PROGRAMS = workers/archiver/flotilla-archiver
+workers_PROGRAMS = workers/flotilla-worker workers/archiver/flotilla-archiver
+workers_flotilla_worker_SOURCES = workers/main.c
+workers_flotilla_worker_LDADD = workers/libworkers.a ext/libextension.a lib/worker/libworker.a lib/btree/libbtree.a \
+    lib/dialect/libdialect.a lib/history/libtrack.a $(JANSSON_LIBS) $(CORE_LIBS) -lpthread
 workers_archiver_flotilla_archiver_SOURCES = \
     workers/archiver/main.c workers/archiver/purge.c workers/archiver/tasks.c workers/archiver/tasks.h \
     workers/archiver/tasks_roster.c

@@ -3,6 +3,7 @@
 #include "daemon/base/descriptors.h"
 #include "daemon/base/node.h"
 #include "daemon/base/subprocess.h"
+#include "daemon/base/worker_program.h"
 #include "daemon/changes/source.h"
 #include "lib/worker/start.h"
 #include "daemon/db/upkeep.h"
@@ -60,7 +61,7 @@ static int start(struct changes_source *s)
         return UV_EMFILE;
     }
     s->told_round = 0;
-    rc = subprocess_start(&s->process, s->node->loop, &kind, "/proc/self/exe", args, s);
+    rc = subprocess_start(&s->process, s->node->loop, &kind, worker_program(), args, s);
     return rc != 0 ? rc : tell(s->process, &order, sizeof order);
 }
 

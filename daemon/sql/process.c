@@ -1,8 +1,6 @@
 /* A worker as the daemon sees it: starting it, its stream, its end.
  *
- * It is this same program (/proc/self/exe, so also after an upgrade has
- * replaced the file). A stream that ends or carries nonsense gets it killed:
- * what follows is the same as if it had died. */
+ * A stream that ends or carries nonsense gets it killed: what follows is the same as if it had died. */
 #include "daemon/sql/service_impl.h"
 
 #include <assert.h>

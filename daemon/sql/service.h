@@ -70,7 +70,7 @@ struct sql_service;
 
 struct sql_options
 {
-    const char *program; /* started as the worker; "/proc/self/exe" */
+    const char *program; /* started as the worker */
     const char *path;    /* of the database, or SQL_ANY_DATABASE of a directory; copied */
     const char *name;    /* its name; copied */
     bool sql;            /* not the key-value API */

@@ -4,6 +4,11 @@
 
 #include "lib/worker/query.h"
 
+#define WORKER_PROGRAM "flotilla-worker"
+#define WORKER_VERSION_VARIABLE "FLOTILLA_CHOSEN_VERSION" /* the daemon's */
+#define WORKER_CHECK_FLAG "--check"                       /* it exits with 0 if it could serve */
+#define WORKER_EXIT_LIBRARY 3                             /* the chosen SQLite is unfit */
+
 #define SQL_WORKER_FLAG "--kv-worker"
 #define SQL_WORKER_NAME "flotilla-kv"
 #define SQL_WORKER_FD 3

@@ -42,7 +42,7 @@ SANITIZED = Need("build with ASan and UBSan", f"""make -C gcc distdir distdir=..
     {build_all("sanitize")}
     /usr/bin/python3 -m compileall -q packed/tests/cluster""", after=(PLAIN,))
 TSAN = Need("build with ThreadSanitizer", f"""{configure("tsan", "src", "CFLAGS='-O1 -g1 -fsanitize=thread'")}
-    {MAKE} tsan daemon/flotillad workers/archiver/flotilla-archiver""", after=(PLAIN,), env={"TEST_TSAN_BUILDDIR": WORK / "tsan"})
+    {MAKE} tsan daemon/flotillad workers/flotilla-worker workers/archiver/flotilla-archiver""", after=(PLAIN,), env={"TEST_TSAN_BUILDDIR": WORK / "tsan"})
 RELEASES = Need("releases, from git", "src/tests/cluster/releases.py")
 
 # ---- Downloads ----------------------------------------------------------------

@@ -48,6 +48,7 @@ SOURCE = pathlib.Path(os.environ.get("TEST_SRCDIR") or pathlib.Path(__file__).pa
 BUILD = pathlib.Path(os.environ.get("TEST_BUILDDIR") or SOURCE).resolve()
 EXTENSION = BUILD / "ext" / "flotilla.so"
 DAEMON = pathlib.Path(suite.TSAN_BUILD or BUILD) / ("late" if suite.LATE else "daemon") / "flotillad"
+WORKER = DAEMON.parents[1] / "workers" / "flotilla-worker"
 CLI = BUILD / "cli" / "flotilla"
 RUN_LIBRARY = BUILD / "cli/run/flotilla-run.so"
 # A Python built by hand often cannot load extensions; the system's own can.

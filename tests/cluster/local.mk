@@ -198,6 +198,7 @@ check-cluster:
 
 # What the tests start, besides the product.
 cluster_programs = late/flotillad tests/cluster/next/flotillad tests/cluster/later/flotillad \
+    tests/cluster/next/flotilla-worker tests/cluster/later/flotilla-worker \
     tests/cluster/guest tests/cluster/one_cache tests/cluster/syncspy.so tests/cluster/clockshift.so \
     tests/cluster/pagesize.so tests/cluster/own_functions.so tests/cluster/unproved.so tests/cluster/age_file \
     tests/cluster/program-shared tests/cluster/program-bundled tests/cluster/program-static
@@ -205,7 +206,7 @@ check_PROGRAMS += $(cluster_programs)
 cluster-programs: $(cluster_programs)
 .PHONY: cluster-programs
 
-# For tests/late. It is beside daemon/, because a daemon looks for ../workers/archiver/flotilla-archiver.
+# For tests/late. It is beside daemon/, because a daemon looks for ../workers.
 late_flotillad_SOURCES = daemon/main.c tests/cluster/late.c
 late_flotillad_LDFLAGS = $(AM_LDFLAGS) $(wrap)db_claim $(wrap)raft_barrier \
 	$(wrap)replica_restart_wal_now
@@ -214,20 +215,25 @@ late_flotillad_LDADD = $(daemon_flotillad_LDADD)
 # For test_upgrade.py: a node of the next release, which still speaks this one's
 # protocol, and one of a release that does not any more. Compiled anew is what
 # reads a version; all of that has to be here, or it comes from the libraries.
-upgrade_sources = daemon/main.c daemon/hooks.c \
-    lib/format/entry.c lib/wire/handshake.c lib/wire/wire.c \
-    daemon/clients/node_status.c daemon/members/voters.c \
-    daemon/transport/transport_accept.c daemon/transport/transport_connect.c \
-    ext/functions.c ext/guest/leader_link_connect.c
-tests_cluster_next_flotillad_SOURCES = $(upgrade_sources)
-tests_cluster_next_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=17 -DENTRY_FORMAT=8
-tests_cluster_next_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
-tests_cluster_later_flotillad_SOURCES = $(upgrade_sources)
-tests_cluster_later_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=17 -DHANDSHAKE_OLDEST=17 \
-    -DENTRY_FORMAT=8
-tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
+upgrade_shared = lib/format/entry.c lib/wire/handshake.c lib/wire/wire.c
+upgrade_daemon = daemon/main.c daemon/hooks.c daemon/clients/node_status.c daemon/members/voters.c \
+    daemon/transport/transport_accept.c daemon/transport/transport_connect.c
+upgrade_worker = workers/main.c ext/functions.c ext/guest/leader_link_connect.c
+next_flags = $(BASE_CPPFLAGS) -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=17 -DENTRY_FORMAT=8
+later_flags = $(BASE_CPPFLAGS) -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=17 -DHANDSHAKE_OLDEST=17 -DENTRY_FORMAT=8
+tests_cluster_next_flotillad_SOURCES = $(upgrade_shared) $(upgrade_daemon)
+tests_cluster_next_flotillad_CPPFLAGS = $(next_flags)
+tests_cluster_next_flotillad_LDADD = $(DAEMON_LIBS)
+tests_cluster_next_flotilla_worker_SOURCES = $(upgrade_shared) $(upgrade_worker)
+tests_cluster_next_flotilla_worker_CPPFLAGS = $(next_flags)
+tests_cluster_next_flotilla_worker_LDADD = $(workers_flotilla_worker_LDADD)
+tests_cluster_later_flotillad_SOURCES = $(upgrade_shared) $(upgrade_daemon)
+tests_cluster_later_flotillad_CPPFLAGS = $(later_flags)
+tests_cluster_later_flotillad_LDADD = $(DAEMON_LIBS)
+tests_cluster_later_flotilla_worker_SOURCES = $(upgrade_shared) $(upgrade_worker)
+tests_cluster_later_flotilla_worker_CPPFLAGS = $(later_flags)
+tests_cluster_later_flotilla_worker_LDADD = $(workers_flotilla_worker_LDADD)
+$(tests_cluster_next_flotilla_worker_OBJECTS) $(tests_cluster_later_flotilla_worker_OBJECTS): version.h
 
 # A client that stands in for its node, for test_guest.py.
 tests_cluster_guest_SOURCES = tests/cluster/guest.c \

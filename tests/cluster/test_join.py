@@ -59,7 +59,7 @@ class TestSetup(JoinTest):
 
     def test_three_nodes_of_an_ordinary_user_on_one_machine(self):
         m = self.machine()
-        for program in harness.CLI, harness.DAEMON:
+        for program in harness.CLI, harness.DAEMON, harness.WORKER:
             shutil.copy(program, self.base)
         os.chown(self.base, NOBODY, NOBODY)
         user = dict(program=self.base / "flotilla", user=NOBODY, group=NOBODY, env={"FLOTILLAD": ""})

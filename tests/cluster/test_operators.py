@@ -189,6 +189,7 @@ class TestNamed(OwnCluster):
     def test_a_limit_on_processes(self):
         def as_nobody(node):  # the limit does not apply to root
             self.on_own_disk(node)
+            shutil.copy(harness.WORKER, self.cluster.base)
             node.argv[:1] = "setpriv", f"--reuid={NOBODY}", shutil.copy(harness.DAEMON, self.cluster.base)
         one, = self.begin(1, as_nobody)
         limit = "setpriv", f"--reuid={NOBODY}", "prlimit", "--pid", one.pid()

@@ -307,7 +307,7 @@ class TestAnotherUser(unittest.TestCase):
             self.skipTest("other users take root")
         self.base = pathlib.Path(harness.make_directory())
         self.base.chmod(0o755)
-        for program in (harness.DAEMON, harness.CLI):
+        for program in (harness.DAEMON, harness.WORKER, harness.CLI):
             shutil.copy(program, self.base)
 
     def run_as(self, user, *arguments):

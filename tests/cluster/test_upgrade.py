@@ -18,9 +18,9 @@ class TestBuild(unittest.TestCase):
     def test_all_that_reads_a_version_is_compiled_for_the_other_releases(self):
         """The rest of them comes from this release's libraries."""
         makefile = (harness.SOURCE / "tests/cluster/local.mk").read_text()
-        listed = re.search(r"^upgrade_sources = ((?:.*\\\n)*.*)", makefile, re.M)[1]
+        listed = " ".join(re.findall(r"^upgrade_\w+ = ((?:.*\\\n)*.*)", makefile, re.M))
         reads = re.compile(r"\b(WIRE|HANDSHAKE|FLOTILLA)_VERSION\b|_OLDEST\b|\bENTRY_FORMAT\b")
-        found = {str(f.relative_to(harness.SOURCE)) for folder in ("lib", "daemon", "ext")
+        found = {str(f.relative_to(harness.SOURCE)) for folder in ("lib", "daemon", "ext", "workers")
                  for f in (harness.SOURCE / folder).rglob("*.c") if reads.search(f.read_text())}
         self.assertEqual(found - set(listed.split()), set())
         self.assertGreater(len(found), 5)

@@ -49,7 +49,7 @@ def public_directory():
     """One that all users may enter, with programs that they may run."""
     base = pathlib.Path(harness.make_directory())
     base.chmod(0o755)
-    for program in (harness.DAEMON, harness.CLI):
+    for program in (harness.DAEMON, harness.WORKER, harness.CLI):
         shutil.copy(program, base)
     return base
 

@@ -91,7 +91,7 @@ fuzz-build/%.o: $(srcdir)/%.c
 	    $(FUZZ_CFLAGS) \
 	    -fsanitize=fuzzer-no-link -MMD -c -o $@ $<
 
-fuzz-build/daemon/base/settings/settings.o: version.h
+fuzz-build/daemon/base/settings/settings.o fuzz-build/daemon/base/worker_program.o: version.h
 fuzz-build/workers/kv/kv_table.o: workers/kv/kv_schema.h
 fuzz-build/daemon/http/routes/http_page.o: daemon/http/page_files.h
 

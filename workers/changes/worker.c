@@ -181,7 +181,7 @@ int changes_worker_main(int argc, char **argv)
     pid_t parent;
 
     if (argc != 4 || recv(CHANGES_WORKER_FD, &r.order, sizeof r.order, MSG_WAITALL) != sizeof r.order) {
-        fputs("flotillad: " CHANGES_WORKER_FLAG " is for internal use only\n", stderr);
+        fputs(WORKER_PROGRAM ": " CHANGES_WORKER_FLAG " is for internal use only\n", stderr);
         return 2;
     }
     parent = (pid_t)strtol(argv[3], NULL, 10);

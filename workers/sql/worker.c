@@ -69,7 +69,7 @@ int sql_worker_main(int argc, char **argv, sql_extension extension,
     char dir[DIRFILE_PATH_BYTES], name[DIRFILE_PATH_BYTES], why[LIBRARY_WHY_BYTES];
 
     if (argc != 6) {
-        fputs("flotillad: " SQL_WORKER_FLAG " is for internal use only\n",
+        fputs(WORKER_PROGRAM ": " SQL_WORKER_FLAG " is for internal use only\n",
               stderr);
         return 2;
     }

@@ -1,6 +1,5 @@
 /* A worker: the process in which the SQL of HTTP requests runs. The
- * daemon starts its own program again as this one, so both are always of one
- * version:
+ * daemon starts flotilla-worker as
  *
  *   flotilla-kv --kv-worker DATABASE NODE LOG-LEVEL PARENT-PID
  *

@@ -631,8 +631,9 @@ int settings_parse_with(struct settings *s, int argc, char **argv, int (*check)(
     char unknown[512];
     int rc = settings_read(&p, s, argc, argv);
 
-    if (rc == GO_ON && !p.print && check != NULL && check(s) != 0) {
-        return EXIT_USAGE;
+    int refusal = rc == GO_ON && !p.print && check != NULL ? check(s) : 0;
+    if (refusal != 0) {
+        return refusal;
     }
     if (rc == GO_ON) {
         settings_read_stored(s);
