@@ -2,25 +2,23 @@
 #include "lib/format/entry.h"
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
-#include "daemon/changes/pull.h"
 #include "daemon/clients/session.h"
-#include "daemon/db/files/folders.h"
-#include "daemon/db/repair/resync.h"
+#include "daemon/db/db.h"
+#include "daemon/db/log/gate.h"
+#include "daemon/db/log/log_tail.h"
+#include "daemon/db/read_lease.h"
+#include "daemon/db/upkeep.h"
 #include "daemon/host.h"
-#include "daemon/history/history.h"
-#include "daemon/http/relay.h"
-#include "daemon/leader/guest_check.h"
+#include "daemon/leader/client_links.h"
+#include "daemon/leader/leader.h"
 #include "daemon/members/copied.h"
-#include "daemon/members/early_commit.h"
-#include "daemon/members/lacks.h"
-#include "daemon/members/presence.h"
 #include "daemon/members/proposal.h"
+#include "daemon/members/registry.h"
 #include "daemon/members/removal.h"
-#include "daemon/members/revocation.h"
-#include "daemon/members/rollback.h"
 #include "daemon/members/standing.h"
-#include "daemon/members/troubles.h"
 #include "daemon/members/vouch.h"
+#include "daemon/modules.h"
+#include "daemon/raft/raft_guard.h"
 #include "daemon/writers/lease.h"
 
 /* ---- Who leads -------------------------------------------------------------------- */
@@ -54,7 +52,7 @@ static void replayed(struct node *n)
 
     n->replayed = true;
     registry_replayed(n);
-    log_tail_close(n->log_tail);
+    log_tail_close(n);
     log_info("replayed", "index=%llu",
              (unsigned long long)raft_last_applied(&n->raft));
     for (struct db *db = n->dbs; db != NULL; db = next) {
@@ -116,6 +114,13 @@ static void changed(struct node *n)
     sessions_kick(n);
 }
 
+static bool is_busy(const struct node *n)
+{
+    return !n->view.ready;
+}
+
+const struct module view_module = {.tick = node_changed, .is_busy = is_busy};
+
 /* ---- Time ------------------------------------------------------------------------------- */
 
 /* No other member stands for election sooner after it last heard of this one. */
@@ -134,254 +139,27 @@ static void look_for_stall(struct node *n)
 
 /* ---- Messages ------------------------------------------------------------------------ */
 
-static void learn(struct node *n, const struct wire_msg *m)
-{
-    struct record rec;
-    struct db *db;
-
-    if (record_decode(m->entry.record.data, m->entry.record.len, &rec) !=
-            FLO_OK ||
-        rec.kind != RECORD_TRANSACTION) {
-        return; /* raft brings it as well */
-    }
-    db = db_find(n, rec.db);
-    if (db != NULL && n->replayed && life_allows(m->of, db_life(db))) {
-        db_learn(db, &rec, m->entry.record.data, m->entry.record.len);
-    }
-}
-
-/* A grant that nobody waits for any more. It stays if a lease has that lock: it claimed it
- * twice, as the leader changed, and waits for the second answer only. */
-static void return_grant(struct node *n, uint32_t from,
-                         const struct wire_msg *grant)
-{
-    struct wire_msg m = {.type = MSG_PEER_RELEASE};
-
-    if (leases_have(n, grant->peer_grant.grant)) {
-        return;
-    }
-    m.peer_release.term = grant->peer_grant.term;
-    m.peer_release.grant = grant->peer_grant.grant;
-    peers_send(n->peers, from, &m);
-}
-
-/* Who has voted for another leader knows of its term, on disk before the vote. */
-static void confirm(struct node *n, uint32_t from, const struct wire_msg *m)
-{
-    struct wire_msg answer = {.type = MSG_RESULT, .request = m->request};
-    bool led = n->raft_started && raft_current_term(&n->raft) <= m->confirm_term.term &&
-               copied_trusts_term(n, m->confirm_term.term);
-
-    answer.result.code = (uint32_t)(led ? FLO_OK : FLO_NOTLEADER);
-    if (led) {
-        answer.result.txid = confirmation_give(n->confirmation, m->confirm_term.term, raft_current_term(&n->raft),
-                                               node_now_ms());
-    }
-    peers_send(n->peers, from, &answer);
-}
-
-static void wanted(struct node *n, uint32_t from, const struct wire_msg *m)
-{
-    struct wire_msg answer = {.type = MSG_RESULT, .request = m->request};
-    bool in_use = leases_wanted(n, m->wanted.term, m->wanted.grant, m->request != 0);
-
-    if (m->request != 0) {
-        answer.result.code = (uint32_t)(in_use ? FLO_BUSY : FLO_OK);
-        peers_send(n->peers, from, &answer);
-    }
-}
-
-static void hear_holder(struct node *n, uint32_t from, const struct wire_msg *m)
-{
-    struct db *db = db_find(n, m->holder.db);
-    struct holder h = holder_of_message(m);
-
-    if (db != NULL && !leader_hear_holder(n->leader, db, from, &h)) {
-        lease_hear_holder(db, &h);
-    }
-}
-
-static void resync_order(struct node *n, uint32_t from,
-                         const struct wire_msg *m)
-{
-    struct wire_msg answer = {.type = MSG_RESULT, .request = m->request};
-
-    resync_force(n, m->resync_order.reason);
-    peers_send(n->peers, from, &answer);
-}
-
 static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m)
 {
-    if (n->closing) {
+    if (n->closing || modules_hear(n, from, m)) {
         return;
     }
-    switch (m->type) {
-        case MSG_CANCEL: /* the request's number tells whether it is for a resync or a lock */
-            resync_handle(n, from, m);
-            leader_handle(n->leader, from, m);
-            break;
-        case MSG_PEER_LOCK:
-        case MSG_PROPOSE:
-        case MSG_PROPOSE_ALL:
-        case MSG_PROPOSE_PART:
-        case MSG_PEER_RELEASE:
-        case MSG_READ_INDEX:
-        case MSG_READ_IN_TERM:
-        case MSG_NEED:
-        case MSG_ASK_LEASE:
-        case MSG_REACHED:
-        case MSG_SEEN:
-            leader_handle(n->leader, from, m);
-            break;
-        case MSG_UNREAD:
-            proposals_hear_unread(n, m);
-            break;
-        case MSG_CANVASS:
-        case MSG_PLEDGE:
-            mandate_handle(n->leader, from, m);
-            break;
-        case MSG_FRESH:
-            leases_hear_fresh(n, m->fresh.asked, m->fresh.ms);
-            break;
-        case MSG_CONFIRM_TERM:
-            confirm(n, from, m);
-            break;
-        case MSG_PEER_GRANT:
-            return_grant(n, from, m);
-            break;
-        case MSG_ENTRY:
-            learn(n, m);
-            break;
-        case MSG_STORED:
-            early_commit_hear(n, from, m);
-            break;
-        case MSG_WANTED:
-            wanted(n, from, m);
-            break;
-        case MSG_HOLDER:
-            hear_holder(n, from, m);
-            break;
-        case MSG_REVOKED:
-            leases_revoked(n, m->revoked.term, m->revoked.grant);
-            break;
-        case MSG_RESYNC_BEGIN:
-        case MSG_RESYNC_HASHES:
-        case MSG_PAGES:
-        case MSG_PAGES_ACK:
-            resync_handle(n, from, m);
-            break;
-        case MSG_RESYNC_ORDER:
-            resync_order(n, from, m);
-            break;
-        case MSG_PARCEL:
-        case MSG_PARCEL_OFF:
-            parcels_handle(n->parcels, from, m);
-            break;
-        case MSG_ARCHIVE:
-            archiver_hear(&n->history->archiver, from, m);
-            break;
-        case MSG_HEALTH:
-            health_hear(n->health, from, m);
-            break;
-        case MSG_LACK:
-            lacks_hear(n, from, m);
-            break;
-        case MSG_TROUBLES:
-            troubles_hear(n, from, m);
-            break;
-        case MSG_EXTENT:
-            rollback_hear(n, from, m);
-            break;
-        case MSG_WITNESS:
-            copied_hear(n, from, m);
-            break;
-        case MSG_GUEST_CHECK:
-            guest_check_answer(n, from, m);
-            break;
-        case MSG_PROGRAM:
-            presence_hear(n, from, m->program.version);
-            break;
-        case MSG_VOUCH:
-            vouch_hear(n, m);
-            break;
-        case MSG_RUNNER:
-            programs_hear(n, from, from, m);
-            break;
-        case MSG_ENDINGS:
-            programs_hear_endings(n, m);
-            break;
-        case MSG_RUNNERS:
-            programs_hear_runners(n, m);
-            break;
-        case MSG_DENYLIST:
-            revocation_hear(n, from, m);
-            break;
-        case MSG_REGISTRY:
-            registry_hear(n, from, m);
-            break;
-        case MSG_FOLDER_GONE:
-            folders_handle(n, m);
-            break;
-        case MSG_CHANGES:
-            pull_for_member(n, from, m);
-            break;
-        case MSG_HISTORY:
-            peers_find(n->peers, from)->has_partial_history = m->history.is_partial != 0;
-            break;
-        case MSG_EXCERPT:
-            mender_serve(n->history, from, m);
-            break;
-        case MSG_RELAY:
-            relay_message(n, from, m);
-            break;
-        default: {
-            struct peer *peer = peers_find(n->peers, from);
-            log_warn("peer_protocol", "peer=%u message=%s", from,
-                     wire_name(m->type));
-            if (peer != NULL && peer->link != NULL) {
-                link_close(peer->link, FLO_PROTOCOL);
-            }
-        }
+    struct peer *peer = peers_find(n->peers, from);
+    log_warn("peer_protocol", "peer=%u message=%s", from, wire_name(m->type));
+    if (peer != NULL && peer->link != NULL) {
+        link_close(peer->link, FLO_PROTOCOL);
     }
-}
-
-/* One after another, so that they do not split the votes. */
-static unsigned election_turn(const struct node *n, uint32_t lost)
-{
-    const struct raft_configuration *c = &n->raft.configuration;
-    unsigned turn = 0;
-
-    for (unsigned i = 0; i < c->n; i++) {
-        turn += c->servers[i].role == RAFT_VOTER && c->servers[i].id != lost &&
-                c->servers[i].id < n->settings.id;
-    }
-    return turn;
 }
 
 static void peer_down(struct node *n, uint32_t id)
 {
-    presence_update(n);
-    if (n->raft_started && !n->closing && !n->lame_duck) {
-        raft_guard_lost(n->guard, id, election_turn(n, id));
-    }
-    leader_drop_node(n->leader, id);
-    resync_peer_down(n, id);
-    relay_forget(n, id);
+    modules_peer_down(n, id);
     changed(n);
 }
 
 static void peer_up(struct node *n, uint32_t id)
 {
-    lacks_greet(n, id);
-    troubles_greet(n, id);
-    rollback_greet(n, id);
-    presence_greet(n, id, FLOTILLA_VERSION);
-    revocation_greet(n, id);
-    vouch_to(n, id);
-    programs_greet(n);
-    health_greet(n->health, id);
-    archiver_greet(&n->history->archiver, id);
-    history_greet(n->history, id);
+    modules_greet(n, id);
     changed(n);
 }
 
@@ -478,6 +256,11 @@ static void member_left(struct node *n, uint32_t id)
     client_links_cut(n->client_links, id);
 }
 
+static unsigned count_clients(const struct node *n)
+{
+    return sessions_count(n) + n->client_links->n;
+}
+
 /* ---- Databases ---------------------------------------------------------------- */
 
 static void db_opened(struct db *db)
@@ -501,6 +284,8 @@ const struct node_hooks host_hooks = {.changed = changed,
                                       .takes_entries = takes_entries,
                                       .answer_guest = answer_guest,
                                       .member_left = member_left,
+                                      .blocker = leases_blocker,
+                                      .count_clients = count_clients,
                                       .db_opened = db_opened,
                                       .db_closed = db_closed,
                                       .db_applied = lease_applied,

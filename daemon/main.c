@@ -29,6 +29,7 @@
 #include "daemon/fork.h"
 #include "daemon/host.h"
 #include "daemon/leave.h"
+#include "daemon/modules.h"
 #include "daemon/recover.h"
 #include "lib/dialect/library.h"
 
@@ -133,7 +134,7 @@ static int choose_code(const struct settings *s)
 
 int main(int argc, char **argv)
 {
-    static struct host host;
+    static struct node *node;
     static struct settings settings;
     static struct watchdog watchdog;
     uv_loop_t loop;
@@ -175,9 +176,13 @@ int main(int argc, char **argv)
         return start_failed(FLO_NOMEM, "cannot start the watchdog's process: too many processes or "
                                        "open files? --watchdog 0 turns it off");
     }
-    code = host_start(&host, &loop, &settings);
+    node = modules_new_node();
+    if (node == nullptr) {
+        return start_failed(FLO_NOMEM, "");
+    }
+    code = host_start(node, &loop, &settings);
     if (code != 0) {
-        _exit(start_failed(code, host.node.errmsg)); /* nothing was promised to anybody yet */
+        _exit(start_failed(code, node->errmsg)); /* nothing was promised to anybody yet */
     }
     local_scan_start(settings.dir);
     hold_reload(SIG_UNBLOCK);

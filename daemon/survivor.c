@@ -10,7 +10,7 @@
 #include "lib/replica/replica.h"
 #include "daemon/db/files/tree.h"
 #include "daemon/fsm.h"
-#include "daemon/host.h"
+#include "daemon/modules.h"
 #include "daemon/raft/begin.h"
 #include "daemon/members/identity.h"
 
@@ -54,10 +54,11 @@ static int look(struct survivor *s)
 
 int survivor_open(struct survivor *s, const struct settings *set)
 {
-    static struct host host; /* large */
-    struct node *n = &host.node;
+    struct node *n = modules_new_node(); /* lasts until the process ends */
 
-    host_connect(&host);
+    if (n == nullptr) {
+        return complain(set->dir, flo_strerror(FLO_NOMEM));
+    }
     n->settings = *set;
     n->lock_fd = -1;
     s->node = n;

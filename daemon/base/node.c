@@ -2,6 +2,9 @@
 #include "daemon/base/node.h"
 
 #include "lib/base/clock.h"
+#include <stdio.h>
+
+#include "lib/base/error.h"
 
 void node_changed(struct node *n)
 {
@@ -42,4 +45,15 @@ void node_is_alive(struct node *n)
 {
     n->alive_at = node_now_ms();
     n->alive_cpu_ns = node_cpu_ns();
+}
+
+int node_fail(struct node *n, int rc, const char *what, const char *why)
+{
+    snprintf(n->errmsg, sizeof n->errmsg, "%.100s: %.350s", what, why);
+    return rc;
+}
+
+int node_fail_thread(struct node *n, const char *what)
+{
+    return node_fail(n, FLO_NOMEM, what, "cannot be started: too little memory, or too many processes");
 }

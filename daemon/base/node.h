@@ -20,7 +20,7 @@
  *   clients/  sessions of the extension; draining
  *   http/     HTTP
  *
- * The files in daemon/ itself start and connect these (hooks.c).
+ * The files in daemon/ itself start and connect these (modules.h, hooks.c).
  *
  * A part includes the headers of earlier folders. The later ones are opaque
  * pointers here, and are called through node_hooks.
@@ -88,6 +88,10 @@ struct node_hooks
     bool (*takes_entries)(const struct node *n);
     int (*answer_guest)(struct node *n, uint32_t to, const struct wire_msg *m);
     void (*member_left)(struct node *n, uint32_t id);
+
+    /* Who keeps others from writing here (members/health.h); how many clients and guests are connected. */
+    struct blocker (*blocker)(const struct node *n);
+    unsigned (*count_clients)(const struct node *n);
 
     /* Called by db/: a database begins, is closed; did its writer make this record;
      * raft has applied one of its writer's; send those away that wait for the lock,
@@ -238,6 +242,10 @@ static inline const char *node_address(const struct node *n)
 {
     return n->found_address[0] != '\0' ? n->found_address : settings_self(&n->settings)->address;
 }
+
+/* Say in errmsg why the node cannot start. Each returns the error: rc, or FLO_NOMEM. */
+int node_fail(struct node *n, int rc, const char *what, const char *why);
+int node_fail_thread(struct node *n, const char *what);
 
 /* The raft state, a peer's report or a replica changed. */
 void node_changed(struct node *n);

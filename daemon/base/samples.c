@@ -3,6 +3,7 @@
 
 #include <math.h>
 
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 
 static const struct sample unknown = {.commits = NAN, .mean_ms = NAN, .slowest_ms = NAN};
@@ -55,3 +56,5 @@ uint64_t samples_after(const struct samples *s, uint64_t second)
     /* A later second is from before the machine was started. */
     return second >= oldest && second <= s->newest ? second + 1 : oldest;
 }
+
+const struct module samples_module = {.tick = samples_tick};

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "lib/base/error.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/base/subprocess.h"
 #include "daemon/changes/source.h"
@@ -433,7 +434,8 @@ void consumers_step(struct node *n)
     set_alarm(n);
 }
 
-void consumers_close(struct node *n)
+/* Ends the sources. Consumers are woken, and get FLO_SHUTDOWN. */
+static void consumers_close(struct node *n)
 {
     struct consumers *all = n->consumers;
 
@@ -450,3 +452,5 @@ void consumers_close(struct node *n)
         subprocess_close_released(n->loop);
     }
 }
+
+const struct module consumers_module = {MODULE_STATE(consumers), .stop[STOP_WORK] = consumers_close};

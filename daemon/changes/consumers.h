@@ -57,9 +57,6 @@ struct consumers
 /* Before the loop waits. */
 void consumers_step(struct node *n);
 
-/* Ends the sources. Consumers are woken, and get FLO_SHUTDOWN. */
-void consumers_close(struct node *n);
-
 void consumer_open(struct consumer *c, struct node *n);
 void consumer_close(struct consumer *c);
 

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "lib/base/error.h"
+#include "daemon/base/module.h"
 #include "daemon/changes/consumers.h"
 #include "daemon/members/peers.h"
 
@@ -139,7 +140,9 @@ void pull_for_client(struct node *n, struct link *link, struct pull **slot, cons
     }
 }
 
-void pull_for_member(struct node *n, uint32_t from, const struct wire_msg *m)
+static void pull_for_member(struct node *n, uint32_t from, const struct wire_msg *m)
 {
     begin(&(struct asker){n, m->request, from, NULL, NULL}, m->changes.db, false, 0, m);
 }
+
+const struct module pull_module = {.hear[MSG_CHANGES] = pull_for_member};

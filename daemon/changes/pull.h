@@ -13,6 +13,4 @@ void pull_for_client(struct node *n, struct link *link, struct pull **slot, cons
                      uint64_t history_from, const struct wire_msg *m);
 void pull_cancel(struct pull *p);
 
-void pull_for_member(struct node *n, uint32_t from, const struct wire_msg *m);
-
 #endif

@@ -7,6 +7,7 @@
 
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/session.h"
 #include "daemon/db/db_sleep.h"
@@ -323,7 +324,8 @@ static void work(struct node *n)
     }
 }
 
-void drain_tick(struct node *n)
+/* One step; closes the node when it is time to. */
+static void drain_tick(struct node *n)
 {
     struct drain *d = n->drain;
     bool handing = false;
@@ -410,3 +412,10 @@ void drain_and_stop(struct node *n)
     }
     drain_tick(n);
 }
+
+static bool is_busy(const struct node *n)
+{
+    return n->drain->phase != DRAIN_OFF;
+}
+
+const struct module drain_module = {MODULE_STATE(drain), .tick = drain_tick, .is_busy = is_busy};

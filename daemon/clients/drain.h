@@ -110,7 +110,4 @@ int drain_order(struct node *n, bool on, uint32_t grace_ms,
 /* SIGTERM: drain as the settings say, then close the node. */
 void drain_and_stop(struct node *n);
 
-/* One step; closes the node when it is time to. */
-void drain_tick(struct node *n);
-
 #endif

@@ -7,6 +7,7 @@
 
 #include "lib/base/error.h"
 #include "daemon/base/credentials.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/db_status.h"
 #include "daemon/clients/drain.h"
@@ -214,7 +215,8 @@ static void blame_dns(const struct node *n, struct node_status *s)
     }
 }
 
-void node_report_troubles(struct node *n)
+/* At each tick: tell the members if this node's troubles have changed. */
+static void node_report_troubles(struct node *n)
 {
     const struct pass *pass = n->credentials->pass;
     struct troubles t = {.is_known = true,
@@ -352,3 +354,5 @@ int node_force_resync(struct node *n, const char *target, char *text,
     snprintf(text, text_n, "resync of node %u started", member->rec.id);
     return peers_send(n->peers, member->rec.id, &m);
 }
+
+const struct module node_status_module = {.tick = node_report_troubles};

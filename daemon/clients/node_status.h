@@ -9,9 +9,6 @@ struct node;
 /* Fill s (zeroed by the callee); FLO_NOMEM. Free with node_status_close. */
 int node_status_get(struct node *n, struct node_status *s);
 
-/* At each tick: tell the members if this node's troubles have changed. */
-void node_report_troubles(struct node *n);
-
 /* Order a follower (by address or number; this node must lead) to resync all
  * its databases. FLO_OK: ordered. FLO_NOTLEADER, FLO_NOTFOUND (no such
  * member), FLO_INVALID (it is the leader itself), FLO_NOLEADER (not connected),

@@ -22,6 +22,7 @@
 #include "daemon/base/descriptors.h"
 #include "daemon/base/link.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/changes/pull.h"
 #include "daemon/clients/session_impl.h"
@@ -502,7 +503,8 @@ void sessions_listen_again(struct node *n)
     }
 }
 
-int sessions_start(struct node *n)
+/* Bind and listen. FLO_IO with n->errmsg. */
+static int sessions_start(struct node *n)
 {
     struct sessions *o = calloc(1, sizeof *o);
     int rv;
@@ -547,7 +549,8 @@ static void say_alive(struct session *s)
     }
 }
 
-void sessions_tick(struct node *n)
+/* Ends connections that do not say who they are. */
+static void sessions_tick(struct node *n)
 {
     if (n->sessions == NULL) {
         return;
@@ -580,7 +583,7 @@ void sessions_stop_listening(struct node *n)
     }
 }
 
-void sessions_close(struct node *n)
+static void sessions_close(struct node *n)
 {
     sessions_stop_listening(n);
     if (n->sessions == NULL) {
@@ -595,3 +598,9 @@ uint32_t sessions_count(const struct node *n)
 {
     return n->sessions != NULL ? n->sessions->count : 0;
 }
+
+const struct module sessions_module = {
+    .start[START_CLIENTS] = sessions_start,
+    .stop[STOP_CLIENTS] = sessions_close,
+    .tick = sessions_tick,
+};

@@ -12,12 +12,6 @@
 struct node;
 struct sessions;
 
-/* Bind and listen. FLO_IO with n->errmsg. */
-int sessions_start(struct node *n);
-
-/* Ends connections that do not say who they are. */
-void sessions_tick(struct node *n);
-
 /* Look again at what clients wait for: raft or a replica moved. */
 void sessions_kick(struct node *n);
 
@@ -41,9 +35,6 @@ uint32_t sessions_users(const struct node *n);
 uint32_t sessions_leave(struct node *n);
 uint32_t sessions_leaving(const struct node *n);
 void sessions_let_go(struct node *n, uint32_t count);
-
-/* Close all. */
-void sessions_close(struct node *n);
 
 uint32_t sessions_count(const struct node *n);
 

@@ -9,6 +9,7 @@
 #include "lib/base/dirfile.h"
 #include "lib/base/error.h"
 #include "daemon/base/descriptors.h"
+#include "daemon/base/module.h"
 #include "daemon/db/db.h"
 #include "daemon/db/repair/scrub.h"
 #include "daemon/db/upkeep.h"
@@ -252,13 +253,14 @@ static void put_into_effect(struct node *n, const char *lines)
     archiver_follow_settings(&n->history->archiver);
 }
 
-void config_start(struct node *n)
+static int config_start(struct node *n)
 {
     struct config *c = n->config;
 
     c->wanted = n->settings;
     memcpy(c->saved, n->settings.shared, sizeof c->saved);
     merge(c, c->saved);
+    return FLO_OK;
 }
 
 void config_reload(struct node *n)
@@ -275,7 +277,7 @@ void config_reload(struct node *n)
     }
 }
 
-void config_tick(struct node *n)
+static void config_tick(struct node *n)
 {
     struct config *c = n->config;
     char archive[SETTING_CHANGE_BYTES];
@@ -305,3 +307,5 @@ void config_status(const struct node *n, struct node_status *s)
     notice_set(s, NOTICE_SETTINGS_UNCLEAR, c->unclear);
     notice_set(s, NOTICE_SETTINGS_UNSAVED, c->save_error != 0 ? strerror(c->save_error) : "");
 }
+
+const struct module config_module = {MODULE_STATE(config), .start[START_STATE] = config_start, .tick = config_tick};

@@ -26,8 +26,6 @@ struct config
     uint64_t save_at; /* uv_now(): not before */
 };
 
-void config_start(struct node *n);
-void config_tick(struct node *n);
 void config_reload(struct node *n);
 void config_status(const struct node *n, struct node_status *s);
 

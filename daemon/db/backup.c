@@ -29,6 +29,7 @@
 #include "lib/replica/replica.h"
 #include "lib/format/wal.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/db/catch_up.h"
 #include "daemon/db/db.h"
@@ -630,3 +631,5 @@ void backup_db_close(struct db *db)
         }
     }
 }
+
+const struct module backup_module = {.tick = backup_tick};

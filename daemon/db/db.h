@@ -344,6 +344,7 @@ bool db_holds_file(const struct node *n, const char *name);
 /* Close everything without deleting. To be called again while the replica has an owner or
  * readers; node_stop waits for n->n_workers == 0. */
 void db_close(struct db *db);
+void dbs_close(struct node *n);
 
 /* raft committed this record (bytes are copied): it waits for db_pump, unless it belongs to
  * the writer, which publishes it itself. */

@@ -1,6 +1,7 @@
 /* See db_facts.h. */
 #include "daemon/db/db_facts.h"
 
+#include "daemon/base/module.h"
 #include "daemon/db/repair/db_damage.h"
 #include "daemon/db/db_impl.h"
 
@@ -135,7 +136,8 @@ static void watch_replica(struct db *db)
           applied > logged ? applied : logged);
 }
 
-void dbs_watch_progress(struct node *n)
+/* At each tick: find out which passing states have lasted too long. */
+static void dbs_watch_progress(struct node *n)
 {
     struct progress *sweep = &n->catalog->sweep_progress;
     size_t left = n->catalog->n_files[ROW_UNCHECKED];
@@ -145,3 +147,5 @@ void dbs_watch_progress(struct node *n)
     }
     watch(sweep, n, left == 0 || left != sweep->mark || n->refuses, left);
 }
+
+const struct module db_facts_module = {.tick = dbs_watch_progress};

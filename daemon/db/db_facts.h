@@ -11,7 +11,4 @@ struct replica_facts db_facts(const struct db *db);
 
 struct replica_facts db_facts_asleep(const struct catalog *c, const struct db_row *row);
 
-/* At each tick: find out which passing states have lasted too long. */
-void dbs_watch_progress(struct node *n);
-
 #endif

@@ -12,6 +12,7 @@
 #include "lib/base/error.h"
 #include "daemon/base/descriptors.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
 #include "daemon/db/log/db_lack.h"
@@ -38,8 +39,8 @@ static uint64_t now(const struct node *n)
 
 /* ---- Room ---------------------------------------------------------------------------------- */
 
-/* They get an eighth of the memory and a quarter of the mappings; guards get the other mappings. */
-void dbs_measure_room(struct node *n)
+/* Open databases get an eighth of the memory and a quarter of the mappings; guards get the other mappings. */
+static int dbs_measure_room(struct node *n)
 {
     struct catalog *c = n->catalog;
     uint64_t memory = uv_get_total_memory(), allowed = uv_get_constrained_memory();
@@ -54,6 +55,7 @@ void dbs_measure_room(struct node *n)
     most = most < maps / 4 / OPEN_MAPS ? most : maps / 4 / OPEN_MAPS;
     c->room = c->open_max = most > 2 ? (unsigned)most : 2;
     c->guards_max = (maps - maps / 4) / 2;
+    return FLO_OK;
 }
 
 /* ---- Closing one --------------------------------------------------------------------------- */
@@ -336,8 +338,9 @@ static void open_waiting(struct node *n, const struct census *k)
     }
 }
 
-void dbs_tick(struct node *n, unsigned clients)
+static void dbs_tick(struct node *n)
 {
+    unsigned clients = n->hooks->count_clients(n); /* each needs a descriptor */
     struct catalog *c = n->catalog;
     struct census k = take_census(n);
     unsigned by_descriptors = descriptors_for_databases(clients);
@@ -410,3 +413,16 @@ void dbs_release_guards(struct node *n)
         worker_post(&n->background, &j->job);
     }
 }
+
+static void forget_all(struct node *n)
+{
+    catalog_close(n->catalog);
+}
+
+const struct module db_sleep_module = {
+    MODULE_STATE(catalog),
+    .start[START_STATE] = dbs_measure_room,
+    .stop[STOP_CLIENTS] = dbs_close,
+    .stop[STOP_LAST] = forget_all,
+    .tick = dbs_tick,
+};

@@ -17,12 +17,6 @@
 struct db_row;
 struct node;
 
-/* Find out how many this machine lets the node have open. */
-void dbs_measure_room(struct node *n);
-
-/* clients: how many connections need a descriptor. */
-void dbs_tick(struct node *n, unsigned clients);
-
 /* Is a database being closed, or will the next tick close one if descriptors are short? */
 bool dbs_can_make_room(const struct node *n);
 

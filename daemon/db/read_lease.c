@@ -8,6 +8,7 @@
 
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/db/db.h"
 
 #define RENEW_MS 40
@@ -225,22 +226,25 @@ static void give_back(struct read_lease *l)
     }
 }
 
-void read_lease_tick(struct read_lease *l)
+static void read_lease_tick(struct node *n)
 {
-    bool is_local = l->node->settings.read == READ_LOCAL;
+    struct read_lease *l = n->read_lease;
+    bool is_local = n->settings.read == READ_LOCAL;
 
     if (l->page != NULL && l->page->is_local != is_local) {
         l->page->is_local = is_local;
     }
-    if (l->is_wanted && (node_clock(l->node) - l->read_at < READ_LINGER_MS || read_page_is_wanted(l->fd))) {
+    if (l->is_wanted && (node_clock(n) - l->read_at < READ_LINGER_MS || read_page_is_wanted(l->fd))) {
         ask(l);
     } else {
         give_back(l);
     }
 }
 
-void read_lease_start(struct read_lease *l, struct node *n)
+static int read_lease_start(struct node *n)
 {
+    struct read_lease *l = n->read_lease;
+
     *l = (struct read_lease){.node = n, .serial = (uint16_t)(n->run >> 8 << 1)};
     l->page = read_page_take(n->settings.dir, &l->fd);
     if (l->page == NULL) {
@@ -248,11 +252,14 @@ void read_lease_start(struct read_lease *l, struct node *n)
                  log_quote("reads are slower until the node is restarted with a writable " READ_PAGE_FILE));
     }
     read_lease_shut(l, NULL);
-    read_lease_tick(l);
+    read_lease_tick(n);
+    return FLO_OK;
 }
 
-void read_lease_close(struct read_lease *l)
+static void read_lease_close(struct node *n)
 {
+    struct read_lease *l = n->read_lease;
+
     give_back(l);
     if (l->page != NULL) {
         munmap(l->page, sizeof *l->page);
@@ -263,3 +270,16 @@ void read_lease_close(struct read_lease *l)
     l->page = NULL;
     l->fd = -1;
 }
+
+static bool is_busy(const struct node *n)
+{
+    return n->read_lease->is_wanted;
+}
+
+const struct module read_lease_module = {
+    MODULE_STATE(read_lease),
+    .start[START_LINKS] = read_lease_start,
+    .stop[STOP_WORK] = read_lease_close,
+    .tick = read_lease_tick,
+    .is_busy = is_busy,
+};

@@ -47,10 +47,6 @@ struct read_lease
     unsigned first, n_awaited;
 };
 
-void read_lease_start(struct read_lease *l, struct node *n);
-void read_lease_close(struct read_lease *l);
-void read_lease_tick(struct read_lease *l);
-
 /* Before the loop waits. */
 void read_lease_step(struct read_lease *l);
 

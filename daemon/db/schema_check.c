@@ -13,6 +13,7 @@
 #include "lib/dialect/dialect.h"
 #include "lib/dialect/library.h"
 #include "lib/history/page_source.h"
+#include "daemon/base/module.h"
 
 #define CHECK_MS 1000
 #define AT_SCHEMA_VERSION 40
@@ -112,7 +113,8 @@ void schema_check(struct db *db)
     }
 }
 
-void schema_checks_tick(struct node *n)
+/* Checks each open database, at most once a second. */
+static void schema_checks_tick(struct node *n)
 {
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
         if (uv_now(n->loop) >= db->schema_check_at) {
@@ -136,3 +138,5 @@ void schema_check_status(const struct catalog *c, struct sqlite_status *out)
         }
     }
 }
+
+const struct module schema_check_module = {.tick = schema_checks_tick};

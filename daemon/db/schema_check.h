@@ -9,9 +9,6 @@
 /* If the database has changed since the last check, queue one on its worker. */
 void schema_check(struct db *db);
 
-/* The same for each open database, at most once a second. */
-void schema_checks_tick(struct node *n);
-
 void schema_check_status(const struct catalog *c, struct sqlite_status *out);
 
 #endif

@@ -13,15 +13,21 @@
  * again by a later tick. While the node closes nothing new is started. */
 #include "daemon/db/upkeep_impl.h"
 
+#include "lib/base/error.h"
+#include "daemon/base/module.h"
 #include "daemon/members/peers.h"
 
-void upkeep_init(struct upkeep *u, struct node *n)
+/* Finds out how much disk is free at once, if the settings name a directory. */
+static int upkeep_init(struct node *n)
 {
+    struct upkeep *u = n->upkeep;
+
     *u = (struct upkeep){.node = n};
     if (n->settings.dir[0] == '\0') {
-        return;
+        return FLO_OK;
     }
     upkeep_disk_init(u);
+    return FLO_OK;
 }
 
 /* A node that has started compacts its log only when it has seen all that there is
@@ -31,9 +37,11 @@ bool upkeep_takes_entries(const struct upkeep *u)
     return upkeep_has_room(u) && (!u->log_full || !u->node->replayed);
 }
 
-void upkeep_tick(struct upkeep *u)
+static void upkeep_tick(struct node *n)
 {
-    if (u->node->closing || !u->node->background_running) {
+    struct upkeep *u = n->upkeep;
+
+    if (n->closing || !n->background_running) {
         return;
     }
     upkeep_disk_tick(u);
@@ -43,8 +51,24 @@ void upkeep_tick(struct upkeep *u)
     upkeep_wal_tick(u);
 }
 
-void upkeep_close(struct upkeep *u)
+/* Free what it owns; after the background worker was closed. */
+static void upkeep_close(struct node *n)
 {
+    struct upkeep *u = n->upkeep;
+
     upkeep_syncs_free(u);
     upkeep_notes_free(u);
 }
+
+static bool is_busy(const struct node *n)
+{
+    return n->upkeep->snapshot_waiting || n->upkeep->disk_low;
+}
+
+const struct module upkeep_module = {
+    MODULE_STATE(upkeep),
+    .start[START_STATE] = upkeep_init,
+    .stop[STOP_LAST] = upkeep_close,
+    .tick = upkeep_tick,
+    .is_busy = is_busy,
+};

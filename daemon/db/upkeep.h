@@ -65,10 +65,6 @@ struct upkeep
     struct upkeep_write_out write_out;
 };
 
-/* Finds out how much disk is free at once, if the settings name a directory. */
-void upkeep_init(struct upkeep *u, struct node *n);
-void upkeep_tick(struct upkeep *u);
-
 /* Does this node lead with too little disk or too long a log, and somebody else has
  * disk enough? */
 bool upkeep_handing_over(const struct upkeep *u);
@@ -102,9 +98,6 @@ bool upkeep_log_is_over(const struct upkeep *u);
 /* This many bytes of entries or pages are about to be written: with their copies
  * they count as taken until the disk is looked at again. */
 void upkeep_wrote(struct upkeep *u, size_t bytes);
-
-/* Free what it owns; after the background worker was closed. */
-void upkeep_close(struct upkeep *u);
 
 /* Before raft_start: the entries up to the manifest are not applied again, but they take memory. */
 void upkeep_log_found(struct upkeep *u, const struct journal_content *log);

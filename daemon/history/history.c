@@ -10,6 +10,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/upkeep.h"
@@ -519,9 +520,13 @@ static void tell_member(const struct history *h, const struct peer *p)
     }
 }
 
-void history_greet(struct history *h, uint32_t id)
+/* A member has connected. It may have what no other had. */
+static void history_greet(struct node *n, uint32_t id)
 {
-    tell_member(h, peers_find(h->node->peers, id));
+    struct history *h = n->history;
+
+    archiver_greet(&h->archiver, id);
+    tell_member(h, peers_find(n->peers, id));
     h->ask_at = 0;
     h->mender.unlisted = UINT32_MAX;
     h->is_urgent = h->is_running;
@@ -545,8 +550,11 @@ bool history_purge(struct history *h, const char *db, struct purge_point point)
     return h->is_running;
 }
 
-bool history_is_busy(const struct history *h)
+/* Is something under way that the next tick will bring on? */
+static bool history_is_busy(const struct node *n)
 {
+    const struct history *h = n->history;
+
     return h->is_calling || h->copier.state != COPIER_IDLE || h->moments.requests != NULL ||
            h->mender.state != MENDER_IDLE;
 }
@@ -567,8 +575,10 @@ static int start_worker(struct history *h)
     return FLO_OK;
 }
 
-int history_start(struct history *h, struct node *n)
+/* Before raft is started, so that the replayed entries are seen. */
+static int history_start(struct node *n)
 {
+    struct history *h = n->history;
     char path[TRACK_PATH_BYTES];
 
     *h = (struct history){.node = n,
@@ -585,12 +595,13 @@ int history_start(struct history *h, struct node *n)
     archiver_init(&h->archiver, h);
     purges_init(&h->purges, n);
     snprintf(path, sizeof path, "%s/" TRACKS_DIRECTORY, n->settings.dir);
-    return h->is_on || access(path, F_OK) == 0 ? start_worker(h) : FLO_OK;
+    bool is_needed = h->is_on || access(path, F_OK) == 0;
+    return !is_needed || start_worker(h) == FLO_OK ? FLO_OK : node_fail_thread(n, "history thread");
 }
 
-void history_tick(struct history *h)
+static void history_tick(struct node *n)
 {
-    struct node *n = h->node;
+    struct history *h = n->history;
 
     if (h->is_on != is_wanted(&n->settings) && (h->is_running || start_worker(h) == FLO_OK)) {
         h->is_on = !h->is_on;
@@ -619,10 +630,12 @@ void history_tick(struct history *h)
 }
 
 /* What is in the queue is still written, and the archiver may still send it. */
-void history_stop(struct history *h)
+static void history_stop(struct node *n)
 {
+    struct history *h = n->history;
+
     h->is_closing = true;
-    h->node->holds_parcels = false;
+    n->holds_parcels = false;
     copier_stop(&h->copier);
     mender_stop(&h->mender);
     moments_close(&h->moments);
@@ -667,3 +680,25 @@ void history_status(const struct history *h, struct node_status *s)
         archiver_status(&h->archiver, s);
     }
 }
+
+static void hear_archive(struct node *n, uint32_t from, const struct wire_msg *m)
+{
+    archiver_hear(&n->history->archiver, from, m);
+}
+
+static void hear_history(struct node *n, uint32_t from, const struct wire_msg *m)
+{
+    peers_find(n->peers, from)->has_partial_history = m->history.is_partial != 0;
+}
+
+const struct module history_module = {
+    MODULE_STATE(history),
+    .start[START_THREADS] = history_start,
+    .stop[STOP_WORK] = history_stop,
+    .tick = history_tick,
+    .is_busy = history_is_busy,
+    .greet_late = history_greet,
+    .hear[MSG_ARCHIVE] = hear_archive,
+    .hear[MSG_HISTORY] = hear_history,
+    .hear[MSG_EXCERPT] = mender_serve,
+};

@@ -93,11 +93,6 @@ struct history
     struct purges purges;
 };
 
-/* FLO_NOMEM. Before raft is started, so that the replayed entries are seen. */
-int history_start(struct history *h, struct node *n);
-void history_stop(struct history *h);
-void history_tick(struct history *h);
-
 static inline uint64_t history_life(const struct db_row *row)
 {
     return row->created_exact ? row->created : LIFE_ANCIENT;
@@ -136,17 +131,11 @@ void history_roll_call(struct history *h);
  * result. */
 uint64_t history_flush(struct history *h);
 
-/* A member has connected. It may have what no other had. */
-void history_greet(struct history *h, uint32_t id);
-
 /* As recorder_distrust. */
 void history_distrust(struct history *h, const char *db, uint32_t serial);
 
 /* As recorder_set_purge. False: there is no recorder. */
 bool history_purge(struct history *h, const char *db, struct purge_point point);
-
-/* Is something under way that the next tick will bring on? */
-bool history_is_busy(const struct history *h);
 
 void history_status(const struct history *h, struct node_status *s);
 

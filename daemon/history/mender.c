@@ -274,13 +274,14 @@ static int check_request(struct history *h, const struct wire_msg *m)
     return FLO_OK;
 }
 
-void mender_serve(struct history *h, uint32_t from, const struct wire_msg *m)
+void mender_serve(struct node *n, uint32_t from, const struct wire_msg *m)
 {
+    struct history *h = n->history;
     int rc = check_request(h, m);
     struct serving *s = rc == FLO_OK ? malloc(sizeof *s + m->excerpt.most) : NULL;
 
     if (s == NULL) {
-        (void)peers_send(h->node->peers, from,
+        (void)peers_send(n->peers, from,
                          &(struct wire_msg){.type = MSG_EXCERPT_IS,
                                             .request = m->request,
                                             .excerpt_is.code = (uint32_t)(rc != FLO_OK ? rc : FLO_NOMEM)});

@@ -39,6 +39,6 @@ void mender_tick(struct mender *m);
 void mender_stop(struct mender *m);
 
 /* A member has sent EXCERPT. */
-void mender_serve(struct history *h, uint32_t from, const struct wire_msg *request);
+void mender_serve(struct node *n, uint32_t from, const struct wire_msg *m);
 
 #endif

@@ -36,6 +36,7 @@
 #include "lib/directory/nodefile.h"
 #include "daemon/base/credentials.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/db/backup.h"
 #include "daemon/history/moments.h"
@@ -48,6 +49,7 @@
 #include "daemon/http/server.h"
 #include "daemon/http/status_json.h"
 #include "daemon/sql/service.h"
+#include "daemon/transport/transport.h"
 
 /* MHD cannot answer in the middle of a body. So much beyond the limit is read and thrown away, so
  * that the client gets its 413; then the connection is cut. Callers who may send a body get more. */
@@ -794,3 +796,30 @@ void http_stop(struct http *h, void (*cb)(void *data), void *data)
         stop_tls_server(h, &h->tls);
     }
 }
+
+static int start(struct node *n)
+{
+    int rc = http_start(&n->http, n->loop, n, n->settings.http, n->errmsg, sizeof n->errmsg);
+
+    if (n->transport->hidden[0] == '\0') {
+        strcpy(n->transport->hidden, n->hidden_http);
+    }
+    return rc;
+}
+
+static int start_kv(struct node *n)
+{
+    http_serve_kv(n->http, n->kv);
+    return FLO_OK;
+}
+
+static void stop(struct node *n)
+{
+    http_stop(n->http, NULL, NULL);
+}
+
+const struct module http_module = {
+    .start[START_HTTP] = start,
+    .start[START_WATCHING] = start_kv,
+    .stop[STOP_SERVICES] = stop,
+};

@@ -39,12 +39,4 @@ bool relay_submit(struct http_request *req, uint32_t node);
  * has come. */
 void relay_deliver_held(struct node *n);
 
-/* ---- relay_in.c ---- */
-
-void relay_message(struct node *n, uint32_t from, const struct wire_msg *m);
-void relay_tick(struct node *n);
-
-/* End the jobs of that node; 0: of all. */
-void relay_forget(struct node *n, uint32_t from);
-
 #endif

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "lib/base/error.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/http/http_routes.h"
@@ -151,7 +152,7 @@ static void take_piece(struct relayed *r, const struct wire_msg *m)
     send_piece(r);
 }
 
-void relay_message(struct node *n, uint32_t from, const struct wire_msg *m)
+static void relay_message(struct node *n, uint32_t from, const struct wire_msg *m)
 {
     struct relayed *r = n->relayed;
 
@@ -181,7 +182,7 @@ void relay_message(struct node *n, uint32_t from, const struct wire_msg *m)
     }
 }
 
-void relay_tick(struct node *n)
+static void relay_tick(struct node *n)
 {
     struct relayed *next;
 
@@ -191,7 +192,8 @@ void relay_tick(struct node *n)
     }
 }
 
-void relay_forget(struct node *n, uint32_t from)
+/* End the jobs of that node; 0: of all. */
+static void relay_forget(struct node *n, uint32_t from)
 {
     struct relayed *next;
 
@@ -202,3 +204,15 @@ void relay_forget(struct node *n, uint32_t from)
         }
     }
 }
+
+static void stop(struct node *n)
+{
+    relay_forget(n, 0);
+}
+
+const struct module relay_module = {
+    .stop[STOP_SERVICES] = stop,
+    .tick = relay_tick,
+    .peer_down = relay_forget,
+    .hear[MSG_RELAY] = relay_message,
+};

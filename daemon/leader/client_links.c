@@ -22,6 +22,7 @@
 #include "daemon/base/descriptors.h"
 #include "daemon/base/link.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/repair/resync.h"
@@ -601,8 +602,11 @@ void client_links_greet(struct client_links *g)
     }
 }
 
-void client_links_tick(struct client_links *g)
+/* Close what is idle, and greet who has waited long enough. */
+static void client_links_tick(struct node *n)
 {
+    struct client_links *g = n->client_links;
+
     client_links_greet(g);
     if (now(g) < g->look_at) {
         return;
@@ -628,15 +632,31 @@ void client_links_cut(struct client_links *g, uint32_t member)
     }
 }
 
-void client_links_init(struct client_links *g, struct node *n)
+static int client_links_init(struct node *n)
 {
-    *g = (struct client_links){.node = n, .next_number = GUEST_FIRST};
+    *n->client_links = (struct client_links){.node = n, .next_number = GUEST_FIRST};
+    return FLO_OK;
 }
 
-void client_links_close(struct client_links *g)
+static void client_links_close(struct node *n)
 {
+    struct client_links *g = n->client_links;
+
     g->closing = true;
     for (struct guest_link *l = g->list; l != NULL; l = l->next) {
         link_close(&l->link, FLO_SHUTDOWN);
     }
 }
+
+static bool is_busy(const struct node *n)
+{
+    return n->client_links->n > 0;
+}
+
+const struct module client_links_module = {
+    MODULE_STATE(client_links),
+    .start[START_STATE] = client_links_init,
+    .stop[STOP_GUESTS] = client_links_close,
+    .tick = client_links_tick,
+    .is_busy = is_busy,
+};

@@ -69,8 +69,6 @@ struct client_links
     bool closing;
 };
 
-void client_links_init(struct client_links *g, struct node *n);
-
 /* Is there room for one more? FLO_OK, FLO_BUSY, FLO_SHUTDOWN. */
 int client_links_check(const struct client_links *g);
 
@@ -94,10 +92,5 @@ void client_links_cut(struct client_links *g, uint32_t member);
 
 /* Somebody is known to lead: those who wait for that are told. */
 void client_links_greet(struct client_links *g);
-
-/* Close what is idle, and greet who has waited long enough. */
-void client_links_tick(struct client_links *g);
-
-void client_links_close(struct client_links *g);
 
 #endif

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "lib/base/error.h"
+#include "daemon/base/module.h"
 #include "daemon/db/db.h"
 #include "daemon/leader/leader.h"
 
@@ -53,7 +54,7 @@ void guest_check_cancel(struct guest_check *c, uint64_t request)
 }
 
 /* A daemon that has just started may be waiting for a true guest to let go of the files. */
-void guest_check_answer(struct node *n, uint32_t from, const struct wire_msg *m)
+static void guest_check_answer(struct node *n, uint32_t from, const struct wire_msg *m)
 {
     const struct db_row *row = catalog_find(n->catalog, m->guest_check.db);
     bool awaits_files = row == NULL || (row->db != NULL && !db_is_waking(row->db) &&
@@ -63,3 +64,5 @@ void guest_check_answer(struct node *n, uint32_t from, const struct wire_msg *m)
     answer.result.code = n->refuses || awaits_files ? FLO_OK : FLO_EXISTS;
     (void)peers_send(n->peers, from, &answer);
 }
+
+const struct module guest_check_module = {.hear[MSG_GUEST_CHECK] = guest_check_answer};

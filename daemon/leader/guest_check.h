@@ -24,7 +24,4 @@ void guest_check_begin(struct guest_check *c, struct node *n, uint32_t guest, ui
 /* Refuses that request if it still waits here. */
 void guest_check_cancel(struct guest_check *c, uint64_t request);
 
-/* The leader has sent GUEST_CHECK. */
-void guest_check_answer(struct node *n, uint32_t from, const struct wire_msg *m);
-
 #endif

@@ -18,7 +18,9 @@
 
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/db/db.h"
+#include "daemon/db/repair/resync.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/leader/client_links.h"
 #include "daemon/leader/membership.h"
@@ -253,9 +255,10 @@ static void look_for_silence(struct leader *l, const struct peer *peer)
     }
 }
 
-void leader_tick(struct leader *l)
+static void leader_tick(struct node *n)
 {
-    const struct peers *p = l->node->peers;
+    struct leader *l = n->leader;
+    const struct peers *p = n->peers;
 
     leader_need_tick(l);
     if (!leader_is_ready(l)) {
@@ -269,21 +272,66 @@ void leader_tick(struct leader *l)
     for (unsigned i = 0; i < p->n; i++) {
         look_for_silence(l, &p->list[i]);
     }
-    for (struct db *db = l->node->dbs; db != NULL; db = db->next) {
+    for (struct db *db = n->dbs; db != NULL; db = db->next) {
         joint_tick(l, db);
         leader_lock_tick(l, db);
     }
 }
 
-void leader_init(struct leader *l, struct node *n)
+int leader_init(struct node *n)
 {
+    struct leader *l = n->leader;
+
     *l = (struct leader){.node = n};
     mandate_init(l);
+    return FLO_OK;
 }
 
 /* The offers of others have gone with their links. */
-void leader_close(struct leader *l)
+static void leader_close(struct node *n)
 {
-    takeover_forget(l, l->node->settings.id);
+    struct leader *l = n->leader;
+
+    takeover_forget(l, n->settings.id);
     readers_lost(l);
 }
+
+static void peer_down(struct node *n, uint32_t id)
+{
+    leader_drop_node(n->leader, id);
+}
+
+static void hear(struct node *n, uint32_t from, const struct wire_msg *m)
+{
+    if (m->type == MSG_CANCEL) { /* the request's number tells whether it is for a resync or a lock */
+        resync_handle(n, from, m);
+    }
+    leader_handle(n->leader, from, m);
+}
+
+static void hear_mandate(struct node *n, uint32_t from, const struct wire_msg *m)
+{
+    mandate_handle(n->leader, from, m);
+}
+
+const struct module leader_module = {
+    MODULE_STATE(leader),
+    .start[START_STATE] = leader_init,
+    .stop[STOP_SERVICES] = leader_close,
+    .tick = leader_tick,
+    .peer_down = peer_down,
+    .hear[MSG_CANCEL] = hear,
+    .hear[MSG_PEER_LOCK] = hear,
+    .hear[MSG_PROPOSE] = hear,
+    .hear[MSG_PROPOSE_ALL] = hear,
+    .hear[MSG_PROPOSE_PART] = hear,
+    .hear[MSG_PEER_RELEASE] = hear,
+    .hear[MSG_READ_INDEX] = hear,
+    .hear[MSG_READ_IN_TERM] = hear,
+    .hear[MSG_NEED] = hear,
+    .hear[MSG_ASK_LEASE] = hear,
+    .hear[MSG_REACHED] = hear,
+    .hear[MSG_SEEN] = hear,
+    .hear[MSG_CANVASS] = hear_mandate,
+    .hear[MSG_PLEDGE] = hear_mandate,
+};

@@ -58,8 +58,7 @@ struct leader
     struct kept_part *parts; /* owned; leader_joint.c */
 };
 
-void leader_init(struct leader *l, struct node *n);
-void leader_close(struct leader *l);
+int leader_init(struct node *n);
 
 /* raft's state may have changed. */
 void leader_changed(struct leader *l);
@@ -90,8 +89,6 @@ void leader_heard(struct leader *l);
 
 /* A member's link, or a guest's, is gone. */
 void leader_drop_node(struct leader *l, uint32_t id);
-
-void leader_tick(struct leader *l);
 
 /* From node_look_for_stall: another may lead by now. ran_ms: of that time this thread had a
  * processor. */

@@ -104,8 +104,6 @@ struct membership
     uint64_t cleanup_since; /* uv_now() when a leftover was seen, 0: none */
 };
 
-void membership_init(struct membership *m, struct node *n);
-
 /* Begin. text gets one line either way. FLO_OK: begun, see /_raft/members.
  * FLO_NOTLEADER; FLO_BUSY (another order is at work); FLO_NOTFOUND (no such
  * member); FLO_EXISTS; FLO_INVALID (a bad number or address); FLO_IDENTITY (it
@@ -122,8 +120,6 @@ int membership_join(struct membership *m, struct applicant *a, char *text, size_
 /* Does this leader believe somebody whom the log does not know yet? It is not
  * ready then. */
 bool membership_introducing(const struct node *n);
-
-void membership_tick(struct membership *m);
 
 /* Hand leadership to a voter; 0: to the one that is furthest. FLO_OK: begun.
  * FLO_NOTLEADER, FLO_NOTFOUND (no such voter), FLO_EXISTS (it leads already),

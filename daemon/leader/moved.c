@@ -7,6 +7,7 @@
 
 #include "lib/base/error.h"
 #include "lib/wire/handshake.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/members.h"
@@ -132,9 +133,9 @@ static void look_at_others(struct moved *m)
 }
 
 /* Other members come first: this node may have taken the address that the log still has for one of them. */
-void moved_tick(struct moved *m)
+static void moved_tick(struct node *n)
 {
-    struct node *n = m->node;
+    struct moved *m = n->moved;
     const struct known_member *self = members_live(n->members, n->settings.id);
     uint64_t now = uv_now(n->loop);
 
@@ -151,7 +152,10 @@ void moved_tick(struct moved *m)
     }
 }
 
-void moved_init(struct moved *m, struct node *n)
+static int moved_init(struct node *n)
 {
-    *m = (struct moved){.node = n};
+    *n->moved = (struct moved){.node = n};
+    return FLO_OK;
 }
+
+const struct module moved_module = {MODULE_STATE(moved), .start[START_STATE] = moved_init, .tick = moved_tick};

@@ -24,7 +24,4 @@ struct moved
     uint64_t next, self_at;         /* uv_now(): the next round; the next probe of this node */
 };
 
-void moved_init(struct moved *m, struct node *n);
-void moved_tick(struct moved *m);
-
 #endif

@@ -1,6 +1,7 @@
 /* See prefer.h. */
 #include "daemon/leader/prefer.h"
 
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/leader/leader.h"
@@ -82,8 +83,10 @@ static uint32_t candidate(struct node *n, uint32_t watched)
     return best != NULL ? best->id : 0;
 }
 
-void prefer_tick(struct prefer *p, struct node *n)
+/* On every node: it also sets n->wants_to_lead. Not from within raft. */
+static void prefer_tick(struct node *n)
 {
+    struct prefer *p = &n->leader->prefer;
     bool is_preferred = is_named(n, n->settings.id);
     bool yields = !is_preferred && leader_serves(n->leader) && !n->lame_duck;
     uint32_t to = yields ? candidate(n, p->watch.candidate) : 0;
@@ -102,3 +105,5 @@ void prefer_tick(struct prefer *p, struct node *n)
         (void)handover_begin(n, HANDOVER_PREFERRED, handover_candidate(n, to)); /* else it is tried again */
     }
 }
+
+const struct module prefer_module = {.tick = prefer_tick};

@@ -18,7 +18,4 @@ struct prefer
     const char *why; /* that node does not lead; a literal */
 };
 
-/* On every node: it also sets n->wants_to_lead. Not from within raft. */
-void prefer_tick(struct prefer *p, struct node *n);
-
 #endif

@@ -1,8 +1,10 @@
 /* See reach.h. */
 #include "daemon/leader/reach.h"
 
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/db/parcels/parcels.h"
+#include "daemon/leader/leader.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/handover.h"
 #include "daemon/members/health.h"
@@ -95,8 +97,10 @@ bool reach_would_keep(const struct reach *r, struct node *n, const struct peer *
            handover_successor(n, HANDOVER_MORE_LINKS, better_connected(r, n, peer_links(p))) == NULL;
 }
 
-void reach_tick(struct reach *r, struct node *n)
+/* On every node: it also sets n->slow_links. Not from within raft. */
+static void reach_tick(struct node *n)
 {
+    struct reach *r = &n->leader->reach;
     struct link_count own = count_links(n, r->as_leader, LEADER_SHARE);
     uint32_t better = raft_state(&n->raft) == RAFT_LEADER ? better_connected(r, n, own) : 0;
     const struct peer *to = handover_successor(n, HANDOVER_MORE_LINKS, better);
@@ -113,3 +117,5 @@ void reach_tick(struct reach *r, struct node *n)
         (void)handover_begin(n, to->health.linked.n > own.all ? HANDOVER_MORE_LINKS : HANDOVER_FASTER_LINKS, better);
     }
 }
+
+const struct module reach_module = {.tick = reach_tick};

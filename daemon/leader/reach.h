@@ -22,7 +22,4 @@ struct reach
 /* False for a peer that would hand leadership back because of its links. */
 bool reach_would_keep(const struct reach *r, struct node *n, const struct peer *p);
 
-/* On every node: it also sets n->slow_links. Not from within raft. */
-void reach_tick(struct reach *r, struct node *n);
-
 #endif

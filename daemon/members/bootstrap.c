@@ -8,6 +8,7 @@
 
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/members/peers.h"
 #include "daemon/raft/raft_guard.h"
@@ -34,12 +35,12 @@ bool bootstrap_at_once(const struct settings *s)
     return !s->join && (s->n_members == 1 || s->new_cluster);
 }
 
-void bootstrap_start(struct bootstrap *f, struct node *n)
+static int bootstrap_start(struct node *n)
 {
-    *f = (struct bootstrap){.node = n,
-                           .waiting = !n->settings.join && !n->joined &&
-                                      raft_last_index(&n->raft) == 0,
-                           .say_at = uv_now(n->loop) + FIRST_SAID_MS};
+    *n->bootstrap = (struct bootstrap){.node = n,
+                                       .waiting = !n->settings.join && !n->joined && raft_last_index(&n->raft) == 0,
+                                       .say_at = uv_now(n->loop) + FIRST_SAID_MS};
+    return FLO_OK;
 }
 
 static const struct peer *heard_of(const struct bootstrap *f, uint32_t id)
@@ -111,14 +112,15 @@ static void say_who_is_missing(struct bootstrap *f, uint64_t now)
     }
 }
 
-void bootstrap_tick(struct bootstrap *f)
+static void bootstrap_tick(struct node *n)
 {
-    uint64_t now = uv_now(f->node->loop);
+    struct bootstrap *f = n->bootstrap;
+    uint64_t now = uv_now(n->loop);
 
     if (!f->waiting) {
         return;
     }
-    if (raft_last_index(&f->node->raft) > 0) {
+    if (raft_last_index(&n->raft) > 0) {
         f->waiting = false; /* there is a leader, and this is its log */
     } else if (others_are_new(f)) {
         found(f);
@@ -126,3 +128,9 @@ void bootstrap_tick(struct bootstrap *f)
         say_who_is_missing(f, now);
     }
 }
+
+const struct module bootstrap_module = {
+    MODULE_STATE(bootstrap),
+    .start[START_LOG] = bootstrap_start,
+    .tick = bootstrap_tick,
+};

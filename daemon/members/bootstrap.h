@@ -27,10 +27,6 @@ int bootstrap_members(const struct settings *s, struct raft_configuration *conf)
 /* Nobody else has to be asked: a cluster of one, or the operator knows. */
 bool bootstrap_at_once(const struct settings *s);
 
-/* After raft_start. */
-void bootstrap_start(struct bootstrap *f, struct node *n);
-void bootstrap_tick(struct bootstrap *f);
-
 /* Who is waited for, "2=host:port 3=host:port"; false: nobody. */
 bool bootstrap_waits(const struct bootstrap *f, char *missing, size_t size);
 

@@ -1,6 +1,7 @@
 /* See copied.h. */
 #include "daemon/members/copied.h"
 
+#include "daemon/base/module.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"
 #include "daemon/raft/raft_guard.h"
@@ -137,7 +138,7 @@ void copied_hear(struct node *n, uint32_t from, const struct wire_msg *m)
 }
 
 /* Each new link gets one WITNESS. More follow while either end is a copy. */
-void copied_tick(struct node *n)
+static void copied_tick(struct node *n)
 {
     for (struct peer *p = n->peers->list; p < n->peers->list + n->peers->n; p++) {
         if (p->link != NULL && p->version >= WIRE_WITNESS_VERSION && uv_now(n->loop) >= p->testify_at &&
@@ -152,3 +153,5 @@ void copied_tick(struct node *n)
         }
     }
 }
+
+const struct module copied_module = {.tick = copied_tick, .hear[MSG_WITNESS] = copied_hear};

@@ -25,6 +25,5 @@ bool copied_heeds(void *node, const struct raft_message *m);
 bool copied_has_log_of(const struct node *n, uint32_t leader);
 
 void copied_hear(struct node *n, uint32_t from, const struct wire_msg *m);
-void copied_tick(struct node *n);
 
 #endif

@@ -10,6 +10,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/members/peers.h"
 
@@ -136,8 +137,12 @@ static int find_own(struct discovery *d)
     return FLO_OK;
 }
 
-int discovery_start(struct discovery *d, struct node *n)
+/* Sets the node's found_address if it is in the range: the name of its own address if that has
+ * one, so that it outlasts a new address and fits a certificate. Blocks, for up to 45 s, until one
+ * of the name's addresses is on this machine; then FLO_IO, with the node's errmsg. */
+static int discovery_start(struct node *n)
 {
+    struct discovery *d = n->discovery;
     uint64_t deadline;
 
     *d = (struct discovery){.node = n, .name = settings_shared_name(&n->settings)};
@@ -221,10 +226,10 @@ static bool misses_a_member(const struct peers *p)
     return false;
 }
 
-void discovery_tick(struct discovery *d)
+static void discovery_tick(struct node *n)
 {
+    struct discovery *d = n->discovery;
     char host[ADDRESS_MAX + 1], port[ADDRESS_MAX + 1];
-    struct node *n = d->node;
 
     if (d->name == NULL || d->looking_up || uv_now(n->loop) < d->next ||
         !misses_a_member(n->peers) || address_split(d->name, host, port) != FLO_OK) {
@@ -234,3 +239,9 @@ void discovery_tick(struct discovery *d)
     d->lookup.data = d;
     d->looking_up = uv_getaddrinfo(n->loop, &d->lookup, looked_up, host, port, &streams) == 0;
 }
+
+const struct module discovery_module = {
+    MODULE_STATE(discovery),
+    .start[START_MEMBERS] = discovery_start,
+    .tick = discovery_tick,
+};

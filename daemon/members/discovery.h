@@ -38,11 +38,4 @@ struct discovery
     struct discovery_greeting greetings[DISCOVERY_ADDRESSES_MAX];
 };
 
-/* Sets the node's found_address if it is in the range: the name of its own address if that has
- * one, so that it outlasts a new address and fits a certificate. Blocks, for up to 45 s, until one
- * of the name's addresses is on this machine; then FLO_IO, with the node's errmsg. */
-int discovery_start(struct discovery *d, struct node *n);
-
-void discovery_tick(struct discovery *d);
-
 #endif

@@ -1,6 +1,7 @@
 /* See early_commit.h. */
 #include "daemon/members/early_commit.h"
 
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/members/early_rules.h"
 #include "daemon/members/peers.h"
@@ -88,7 +89,8 @@ static void commit(struct node *n)
 
 /* ---- Both -------------------------------------------------------------------------------- */
 
-void early_commit_hear(struct node *n, uint32_t from, const struct wire_msg *m)
+/* STORED, in either direction. */
+static void early_commit_hear(struct node *n, uint32_t from, const struct wire_msg *m)
 {
     struct peer *p = peers_find(n->peers, from);
 
@@ -109,3 +111,5 @@ void early_commit_step(struct node *n)
         commit(n);
     }
 }
+
+const struct module early_commit_module = {.hear[MSG_STORED] = early_commit_hear};

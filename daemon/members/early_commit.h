@@ -34,9 +34,6 @@ void early_commit_await(struct node *n, uint32_t id);
 /* At the leader: the highest index that any node may take for committed. */
 uint64_t early_commit_horizon(const struct node *n);
 
-/* STORED, in either direction. */
-void early_commit_hear(struct node *n, uint32_t from, const struct wire_msg *m);
-
 /* Called before the loop waits, so that one message covers all entries of a write. */
 void early_commit_step(struct node *n);
 

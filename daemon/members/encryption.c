@@ -15,9 +15,12 @@
 #include "daemon/base/link.h"
 #include "lib/worker/log.h"
 #include "daemon/base/manual.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
+#include "daemon/members/registry.h"
+#include "daemon/members/revocation.h"
 #include "daemon/raft/backend.h"
 
 /* ---- Who is spoken to how ---------------------------------------------------------------- */
@@ -79,7 +82,9 @@ static bool is_old_installation(const struct node *n)
     return access(path, F_OK) != 0 && errno == ENOENT;
 }
 
-int encryption_check(struct node *n)
+/* May this node start? FLO_OPENLY, with n->errmsg: strangers could reach it, and no setting says
+ * that they should. */
+static int encryption_check(struct node *n)
 {
     const struct settings *s = &n->settings;
 
@@ -123,13 +128,16 @@ static void warn_of_strangers(const struct node *n)
              "everything\" hint=\"%s; see %s\"", what, manual_page("security.md"));
 }
 
-void encryption_start(struct node *n)
+/* Follow the node's certificate; one line in the log if strangers can reach it without. */
+static int encryption_start(struct node *n)
 {
+    credentials_watch(n->credentials, n->loop);
     n->credentials->encrypts = end_what_is_open;
     n->credentials->data = n;
     if (is_open(n)) {
         warn_of_strangers(n);
     }
+    return FLO_OK;
 }
 
 void encryption_status(const struct node *n, struct encryption_status *s)
@@ -167,3 +175,36 @@ int encryption_require(struct node *n, char *text, size_t text_n)
     snprintf(text, text_n, "this node now requires encryption");
     return credentials_require_soon(n->credentials, n->loop);
 }
+
+static int start_credentials(struct node *n)
+{
+    struct credentials *c = n->credentials;
+    char why[BUNDLE_WHY_BYTES], host[ADDRESS_MAX + 1] = "", port[ADDRESS_MAX + 1];
+    int rc;
+
+    (void)address_split(settings_self(&n->settings)->address, host, port); /* the settings are valid */
+    snprintf(c->names, sizeof c->names, "%s,%s", host, n->settings.http_names);
+    snprintf(c->dir, sizeof c->dir, "%s", n->settings.dir);
+    snprintf(c->cluster, sizeof c->cluster, "%s", n->settings.cluster);
+    c->node = n->settings.id;
+    c->identity = n->identity;
+    c->pepper = pepper_in(registry_current(n));
+    rc = credentials_open(c, n->fresh, why);
+    if (rc != FLO_OK) {
+        return node_fail(n, rc, n->settings.dir, why);
+    }
+    rc = encryption_check(n);
+    return rc == FLO_OK ? revocation_open(n) : rc;
+}
+
+static void stop(struct node *n)
+{
+    credentials_close(n->credentials);
+}
+
+const struct module encryption_module = {
+    MODULE_STATE(credentials),
+    .start[START_MEMBERS] = start_credentials,
+    .start[START_WATCHING] = encryption_start,
+    .stop[STOP_LAST] = stop,
+};

@@ -13,15 +13,8 @@
 
 struct node;
 
-/* May this node start? FLO_OPENLY, with n->errmsg: strangers could reach it, and no setting says
- * that they should. */
-int encryption_check(struct node *n);
-
 /* Whom the members' port lets in without encryption. */
 enum other_users encryption_other_users(const struct node *n);
-
-/* Follow the node's certificate; one line in the log if strangers can reach it without. */
-void encryption_start(struct node *n);
 
 void encryption_status(const struct node *n, struct encryption_status *s);
 

@@ -6,6 +6,7 @@
 
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/members/encryption.h"
 #include "daemon/members/handover.h"
 #include "daemon/members/presence.h"
@@ -160,9 +161,10 @@ static bool same_report(const struct health_report *a, const struct health_repor
            same_ids(&a->linked, &b->linked) && same_ids(&a->behind, &b->behind);
 }
 
-void health_greet(struct health *h, uint32_t id)
+static void health_greet(struct node *n, uint32_t id)
 {
-    struct peer *p = peers_find(h->node->peers, id);
+    struct health *h = n->health;
+    struct peer *p = peers_find(n->peers, id);
 
     p->health = (struct health_report){0};
     tell(h, p);
@@ -179,9 +181,9 @@ static bool read_ids(struct wire_blob blob, struct id_list *out)
     return true;
 }
 
-void health_hear(struct health *h, uint32_t from, const struct wire_msg *m)
+static void health_hear(struct node *n, uint32_t from, const struct wire_msg *m)
 {
-    struct peer *p = peers_find(h->node->peers, from);
+    struct peer *p = peers_find(n->peers, from);
     struct health_report r = {.is_known = true,
                               .disk_is_slow = m->health.disk_is_slow != 0,
                               .disk_hangs = m->health.disk_hangs != 0,
@@ -194,7 +196,7 @@ void health_hear(struct health *h, uint32_t from, const struct wire_msg *m)
     if (read_ids(m->health.linked, &r.linked) && read_ids(m->health.behind, &r.behind)) {
         p->health = r;
     } else {
-        peers_cut(h->node->peers, from);
+        peers_cut(n->peers, from);
     }
 }
 
@@ -326,9 +328,9 @@ bool health_awaits_votes(const struct health *h)
 
 /* ---- Entry points -------------------------------------------------------------------------- */
 
-void health_tick(struct health *h, struct blocker blocker)
+static void health_tick(struct node *n)
 {
-    struct node *n = h->node;
+    struct health *h = n->health;
     struct health_report before = h->own;
     uint64_t gap_ms = uv_now(n->loop) - h->ticked_at;
     struct encryption_status encryption;
@@ -341,7 +343,7 @@ void health_tick(struct health *h, struct blocker blocker)
     h->own.has_expired = encryption.has_expired;
     h->own.slow_links = n->slow_links;
     h->own.wants_to_lead = n->wants_to_lead;
-    h->own.blocker = blocker;
+    h->own.blocker = n->hooks->blocker(n);
     if (!same_report(&before, &h->own)) {
         for (unsigned i = 0; i < n->peers->n; i++) {
             tell(h, &n->peers->list[i]);
@@ -383,13 +385,32 @@ void health_status(const struct health *h, struct node_status *s)
     }
 }
 
-int health_start(struct health *h, struct node *n)
+static int health_start(struct node *n)
 {
+    struct health *h = n->health;
+
     *h = (struct health){.node = n, .clock = 1, .ticked_at = uv_now(n->loop)};
-    return disk_probe_start(&h->probe, n);
+    return disk_probe_start(&h->probe, n) == FLO_OK ? FLO_OK : node_fail_thread(n, "disk probe's thread");
 }
 
-void health_close(struct health *h)
+static void health_close(struct node *n)
 {
+    struct health *h = n->health;
+
     disk_probe_close(&h->probe);
 }
+
+static void peer_down(struct node *n, uint32_t)
+{
+    presence_update(n);
+}
+
+const struct module health_module = {
+    MODULE_STATE(health),
+    .start[START_THREADS] = health_start,
+    .stop[STOP_THREADS] = health_close,
+    .tick = health_tick,
+    .greet_late = health_greet,
+    .peer_down = peer_down,
+    .hear[MSG_HEALTH] = health_hear,
+};

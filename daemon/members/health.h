@@ -27,17 +27,6 @@ struct health
     uint64_t cut_since[PEERS_MAX][PEERS_MAX + 1]; /* [a][b] with a < b; 0: the link is not cut */
 };
 
-/* FLO_NOMEM. */
-int health_start(struct health *h, struct node *n);
-void health_close(struct health *h);
-
-/* blocker: among this node's clients. */
-void health_tick(struct health *h, struct blocker blocker);
-
-/* There is a new link to that member; it has sent HEALTH. */
-void health_greet(struct health *h, uint32_t id);
-void health_hear(struct health *h, uint32_t from, const struct wire_msg *m);
-
 /* True while this node stores a term or vote, and then for as long as the others' disks may need. */
 bool health_awaits_votes(const struct health *h);
 

@@ -11,6 +11,7 @@
 #include "lib/base/error.h"
 #include "lib/directory/nodefile.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/journal/journal.h"
 #include "daemon/members/members.h"
@@ -101,19 +102,21 @@ bool home_has_lost_http_socket(struct home *h)
     return true;
 }
 
-void home_tick(struct home *h)
+static void home_tick(struct node *n)
 {
-    uint64_t now = uv_now(h->node->loop);
+    struct home *h = n->home;
+    uint64_t now = uv_now(n->loop);
 
-    if (!h->looking && (now >= h->look_at || h->due != due_state(h->node))) {
-        h->due = due_state(h->node);
+    if (!h->looking && (now >= h->look_at || h->due != due_state(n))) {
+        h->due = due_state(n);
         h->look_at = now + LOOK_MS;
         h->look.data = h;
-        h->looking = uv_queue_work(h->node->loop, &h->look, look, looked) == 0;
+        h->looking = uv_queue_work(n->loop, &h->look, look, looked) == 0;
     }
 }
 
-int home_open(struct node *n)
+/* Before the node opens its ports. Nonzero: n->errmsg has one line. */
+static int home_open(struct node *n)
 {
     enum home_state state = home_record_read(n->settings.dir);
 
@@ -130,7 +133,15 @@ int home_open(struct node *n)
     return FLO_OK;
 }
 
-void home_start(struct home *h, struct node *n)
+static int home_start(struct node *n)
 {
-    *h = (struct home){.node = n, .look_at = uv_now(n->loop) + LOOK_MS};
+    *n->home = (struct home){.node = n, .look_at = uv_now(n->loop) + LOOK_MS};
+    return FLO_OK;
 }
+
+const struct module home_module = {
+    MODULE_STATE(home),
+    .start[START_DIRECTORY] = home_open,
+    .start[START_WATCHING] = home_start,
+    .tick = home_tick,
+};

@@ -26,12 +26,6 @@ struct home
     bool is_failing;
 };
 
-/* Before the node opens its ports. Nonzero: n->errmsg has one line. */
-int home_open(struct node *n);
-
-void home_start(struct home *h, struct node *n);
-void home_tick(struct home *h);
-
 /* True once for each look that has missed the clients' socket, or HTTP's. */
 bool home_has_lost_socket(struct home *h);
 bool home_has_lost_http_socket(struct home *h);

@@ -18,6 +18,7 @@
 #include "lib/directory/home_record.h"
 #include "lib/directory/nodefile.h"
 #include "daemon/base/manual.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/base/private_files.h"
 #include "daemon/base/usable.h"
@@ -189,3 +190,5 @@ int identity_joined(struct node *n)
     }
     return FLO_OK;
 }
+
+const struct module identity_module = {.start[START_DIRECTORY] = identity_open};

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "daemon/base/module.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"
 
@@ -35,12 +36,12 @@ void lacks_set(struct node *n, const struct lack *lack)
 }
 
 /* The member's last report stands until it sends a new one. */
-void lacks_greet(struct node *n, uint32_t id)
+static void lacks_greet(struct node *n, uint32_t id)
 {
     tell(n, peers_find(n->peers, id));
 }
 
-void lacks_hear(struct node *n, uint32_t from, const struct wire_msg *m)
+static void lacks_hear(struct node *n, uint32_t from, const struct wire_msg *m)
 {
     struct lack *l = &peers_find(n->peers, from)->lack;
 
@@ -67,3 +68,5 @@ const char *lacks_why_writes_wait(const struct node *n, wire_str out)
     snprintf(out, sizeof(wire_str), "writes wait for node %u, which %.200s", id, lacks_text(n, id, lack));
     return out;
 }
+
+const struct module lacks_module = {.greet = lacks_greet, .hear[MSG_LACK] = lacks_hear};

@@ -7,12 +7,6 @@
 /* Set this node's lack. The members are told if it has changed. */
 void lacks_set(struct node *n, const struct lack *lack);
 
-/* There is a new link to that member. */
-void lacks_greet(struct node *n, uint32_t id);
-
-/* That member has sent LACK. */
-void lacks_hear(struct node *n, uint32_t from, const struct wire_msg *m);
-
 /* lack_text for this node or a member. */
 const char *lacks_text(const struct node *n, uint32_t id, char out[LACK_TEXT_BYTES]);
 

@@ -13,6 +13,7 @@
 #include "lib/base/error.h"
 #include "daemon/base/disk_probe.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/raft/begin.h"
 #include "daemon/members/read_index.h"
@@ -42,14 +43,14 @@ static void begin_anew(struct log_divergence *h)
 
 /* ---- What is known to be committed ------------------------------------------------- */
 
-void log_divergence_start(struct log_divergence *h)
+static int log_divergence_start(struct node *n)
 {
-    struct node *n = h->node;
     struct log_place noted = disk_probe_noted(n->settings.dir);
 
     if (raft_guard_has(n->guard, noted)) {
         n->guard->committed = noted;
     }
+    return FLO_OK;
 }
 
 static void note_committed(struct node *n)
@@ -108,9 +109,10 @@ bool log_divergence_admits(struct log_divergence *h, const struct lineage *leade
 
 /* ---- A leader's reports ------------------------------------------------------------ */
 
-void log_divergence_tick(struct log_divergence *h)
+/* Ends the process, and starts it again, if this log is not the leader's. */
+static void log_divergence_tick(struct node *n)
 {
-    struct node *n = h->node;
+    struct log_divergence *h = n->log_divergence;
     const struct peer *p = peers_find(n->peers, n->view.id);
     uint64_t now = uv_now(n->loop), applied = raft_last_applied(&n->raft), index;
 
@@ -135,7 +137,15 @@ void log_divergence_contradicted(struct log_divergence *h)
     h->contradicted = true;
 }
 
-void log_divergence_init(struct log_divergence *h, struct node *n)
+static int log_divergence_init(struct node *n)
 {
-    *h = (struct log_divergence){.node = n};
+    *n->log_divergence = (struct log_divergence){.node = n};
+    return FLO_OK;
 }
+
+const struct module log_divergence_module = {
+    MODULE_STATE(log_divergence),
+    .start[START_STATE] = log_divergence_init,
+    .start[START_LOG] = log_divergence_start,
+    .tick = log_divergence_tick,
+};

@@ -25,11 +25,6 @@ struct log_divergence
     uint64_t since;         /* ... the leader had less; uv_now(); 0: it had not */
 };
 
-void log_divergence_init(struct log_divergence *h, struct node *n);
-
-/* After raft_start. */
-void log_divergence_start(struct log_divergence *h);
-
 /* May a manifest with these terms replace the log? If not, it is to wait. */
 bool log_divergence_admits(struct log_divergence *h, const struct lineage *leaders);
 
@@ -38,8 +33,5 @@ uint64_t log_divergence_unproven(const struct node *n);
 
 /* The guard has found that: raft_guard_history.c. */
 void log_divergence_contradicted(struct log_divergence *h);
-
-/* Ends the process, and starts it again, if it is not. */
-void log_divergence_tick(struct log_divergence *h);
 
 #endif

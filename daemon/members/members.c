@@ -11,6 +11,7 @@
 #include "lib/base/error.h"
 #include "daemon/base/fair.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/members/identity.h"
 #include "daemon/members/peers.h"
@@ -252,10 +253,13 @@ void members_resolved(struct members *m, uint32_t id, const char *ip)
     }
 }
 
-void members_tick(struct members *m)
+/* Writes the file again if it could not be written, or not yet. */
+static void members_tick(struct node *n)
 {
+    struct members *m = n->members;
+
     if (m->save_at != 0 && m->n_saving == 0 &&
-        uv_now(m->node->loop) >= m->save_at) {
+        uv_now(n->loop) >= m->save_at) {
         save(m);
     }
 }
@@ -326,8 +330,9 @@ static void find_relocated(struct members *m)
     }
 }
 
-void members_init(struct members *m, struct node *n)
+int members_init(struct node *n)
 {
+    struct members *m = n->members;
     const struct settings *s = &n->settings;
 
     *m = (struct members){.node = n};
@@ -341,6 +346,7 @@ void members_init(struct members *m, struct node *n)
     if (find(m, s->id)->rec.identity == 0) {
         find(m, s->id)->rec.identity = n->identity;
     }
+    return FLO_OK;
 }
 
 /* ---- Judging ---------------------------------------------------------------------- */
@@ -583,3 +589,9 @@ bool members_decode(struct members *m, struct cursor *c)
     peers_sync(m->node->peers);
     return true;
 }
+
+const struct module members_module = {
+    MODULE_STATE(members),
+    .start[START_MEMBERS] = members_init,
+    .tick = members_tick,
+};

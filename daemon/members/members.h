@@ -74,7 +74,7 @@ struct members
 
 /* From the settings and the file. A file that cannot be read is an error line,
  * and what it said is learnt again from the log. */
-void members_init(struct members *m, struct node *n);
+int members_init(struct node *n);
 
 /* NULL when nothing is known of it, or it was removed. Valid until the next
  * members_applied. */
@@ -137,9 +137,6 @@ bool members_admit(const struct members *m, uint32_t id, const char *accepted,
 /* raft applied this record, here or on a member that vouches for it (vouch.h). */
 void members_applied(struct members *m, const struct member_record *rec,
                      uint64_t index);
-
-/* Writes the file again if it could not be written, or not yet. */
-void members_tick(struct members *m);
 
 /* The part of a manifest: u32 count, u32 0, then for each u64 index and a
  * MEMBER record's body. */

@@ -16,6 +16,7 @@
 
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/members/members.h"
 
@@ -558,8 +559,9 @@ static bool is_silent(const struct peers *p, const struct peer *peer)
     return now(p) - heard_at > (now(p) < peer->congested_until ? PEER_CONGESTED_MS : PEER_SILENCE_MS);
 }
 
-void peers_tick(struct peers *p)
+void peers_tick(struct node *n)
 {
+    struct peers *p = n->peers;
     bool alone;
 
     if (now(p) < p->tick_at) {
@@ -574,12 +576,12 @@ void peers_tick(struct peers *p)
                 link_close(peer->link, FLO_TIMEOUT);
             }
         } else if (!peer->connecting && !peer->gone &&
-                   (alone || peer->is_mute || p->node->settings.id < peer->id) &&
+                   (alone || peer->is_mute || n->settings.id < peer->id) &&
                    now(p) >= peer->retry_at) {
             connect_to(p, peer);
         }
     }
-    if (!p->node->idle || now(p) - p->announced_at >= PEER_IDLE_MS) {
+    if (!n->idle || now(p) - p->announced_at >= PEER_IDLE_MS) {
         peers_announce(p);
     }
     renew_one(p);
@@ -670,17 +672,22 @@ void peers_sync(struct peers *p)
     }
 }
 
-void peers_start(struct peers *p, struct node *n)
+int peers_start(struct node *n)
 {
+    struct peers *p = n->peers;
+
     memset(p, 0, sizeof *p);
     p->node = n;
     p->alone_since = uv_now(n->loop);
     peers_sync(p);
+    return FLO_OK;
 }
 
-void peers_close(struct peers *p)
+static void peers_close(struct node *n)
 {
-    if (p->closing || p->node == NULL) {
+    struct peers *p = n->peers;
+
+    if (p->closing) {
         return;
     }
     p->closing = true;
@@ -706,3 +713,23 @@ bool peers_lag(const struct peers *p, const char *db, struct life life, uint64_t
     }
     return false;
 }
+
+static bool is_busy(const struct node *n)
+{
+    for (unsigned i = 0; i < n->peers->n; i++) {
+        const struct peer *peer = &n->peers->list[i];
+
+        if (!peer->gone && (peer->link == NULL || peer->lame_duck)) {
+            return true;
+        }
+    }
+    return n->peers->n_requests > 0;
+}
+
+const struct module peers_module = {
+    MODULE_STATE(peers),
+    .start[START_LINKS] = peers_start,
+    .stop[STOP_LINKS] = peers_close,
+    .tick = peers_tick,
+    .is_busy = is_busy,
+};

@@ -86,7 +86,7 @@ struct peer_pledge
     uint64_t free_at; /* from its pledges to earlier leaders */
 };
 
-/* How much of the log a member has had on its disk (rollback.h). */
+/* How much of the log a member has had on its disk (rollback.c). */
 struct peer_extent
 {
     uint64_t identity, run;
@@ -221,9 +221,8 @@ struct peers
     bool closing;
 };
 
-void peers_start(struct peers *p, struct node *n);
-void peers_tick(struct peers *p);
-void peers_close(struct peers *p);
+int peers_start(struct node *n);
+void peers_tick(struct node *n);
 
 /* The members or their addresses changed (members.h). */
 void peers_sync(struct peers *p);

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "daemon/base/module.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"
 
@@ -48,18 +49,25 @@ void presence_update(struct node *n)
     n->peers->knows_members = n->replayed;
 }
 
-void presence_hear(struct node *n, uint32_t from, const char *version)
+static void note_version(struct node *n, uint32_t from, const char *version)
 {
     struct peer *p = peers_find(n->peers, from);
 
     snprintf(p->program, sizeof p->program, "%.*s", (int)sizeof p->program - 1, version);
 }
 
-void presence_greet(struct node *n, uint32_t id, const char *own_version)
+static void presence_hear(struct node *n, uint32_t from, const struct wire_msg *m)
+{
+    note_version(n, from, m->program.version);
+}
+
+static void presence_greet(struct node *n, uint32_t id)
 {
     struct wire_msg m = {.type = MSG_PROGRAM};
 
-    presence_hear(n, id, "");
-    snprintf(m.program.version, sizeof m.program.version, "%s", own_version);
+    note_version(n, id, "");
+    snprintf(m.program.version, sizeof m.program.version, "%s", FLOTILLA_VERSION);
     (void)peers_send(n->peers, id, &m); /* else on its next link */
 }
+
+const struct module presence_module = {.greet = presence_greet, .hear[MSG_PROGRAM] = presence_hear};

@@ -8,8 +8,4 @@
 /* At each tick, and when a link has ended. */
 void presence_update(struct node *n);
 
-/* There is a new link to that member; it has sent PROGRAM. */
-void presence_greet(struct node *n, uint32_t id, const char *own_version);
-void presence_hear(struct node *n, uint32_t from, const char *version);
-
 #endif

@@ -5,6 +5,7 @@
 #include <stddef.h>
 
 #include "lib/base/error.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/members/voters.h"
 
@@ -220,7 +221,7 @@ void proposals_applied(struct node *n, uint64_t txid, uint64_t commit_id)
     }
 }
 
-void proposals_hear_unread(struct node *n, const struct wire_msg *m)
+static void proposals_hear_unread(struct node *n, uint32_t, const struct wire_msg *m)
 {
     for (struct proposal *p = n->proposals; p != NULL; p = p->next) {
         if (commit_has(&p->commit, m->unread.txid, m->unread.commit_id)) {
@@ -260,3 +261,14 @@ void proposals_tick(struct node *n)
         }
     }
 }
+
+static bool is_busy(const struct node *n)
+{
+    return n->proposals != NULL;
+}
+
+const struct module proposals_module = {
+    .tick = proposals_tick,
+    .is_busy = is_busy,
+    .hear[MSG_UNREAD] = proposals_hear_unread,
+};

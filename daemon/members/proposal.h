@@ -75,9 +75,6 @@ void proposals_go_on(struct node *n);
 /* raft applied this transaction here: completes the proposal that it is. */
 void proposals_applied(struct node *n, uint64_t txid, uint64_t commit_id);
 
-/* UNREAD. */
-void proposals_hear_unread(struct node *n, const struct wire_msg *m);
-
 /* A leader became ready, or a link came up: send those that wait. */
 void proposals_kick(struct node *n);
 

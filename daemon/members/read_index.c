@@ -3,6 +3,8 @@
  * Failure modes: no leader, or one of the past, or no majority: it is asked again. */
 #include "daemon/members/read_index.h"
 
+#include "lib/base/error.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 
 static void answered(struct peer_request *r, const struct wire_msg *m, int rc)
@@ -42,7 +44,10 @@ bool read_index_is_applied(struct read_index *c, uint64_t after, uint64_t *index
     return (*index != 0 || read_index_after(c, after, index)) && raft_last_applied(&c->node->raft) >= *index;
 }
 
-void read_index_init(struct read_index *c, struct node *n)
+int read_index_init(struct node *n)
 {
-    *c = (struct read_index){.node = n};
+    *n->read_index = (struct read_index){.node = n};
+    return FLO_OK;
 }
+
+const struct module read_index_module = {MODULE_STATE(read_index), .start[START_STATE] = read_index_init};

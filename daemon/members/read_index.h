@@ -19,7 +19,7 @@ struct read_index
     uint64_t in_vain_until; /* a backup has waited for a leader; that of the next database need not (catch_up.c) */
 };
 
-void read_index_init(struct read_index *c, struct node *n);
+int read_index_init(struct node *n);
 
 /* The index, if it was asked for later than `after`, a point on uv_now(). False: not yet known;
  * it is being asked for, and the caller tries again at its next tick. */

@@ -11,6 +11,7 @@
 #include "lib/base/dirfile.h"
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"
 #include "lib/trust/pepper.h"
@@ -126,7 +127,7 @@ static uint64_t pepper_index(const struct node *n)
 }
 
 /* A node that is being removed has no say. One that has missed a removal may speak for the removed machine. */
-void registry_hear(struct node *n, uint32_t from, const struct wire_msg *m)
+static void registry_hear(struct node *n, uint32_t from, const struct wire_msg *m)
 {
     struct cursor c = cursor_of(m->registry.change.data, m->registry.change.len);
     struct registry_line change;
@@ -261,7 +262,7 @@ void registry_replayed(struct node *n)
     registry_table_close(&r->saved);
 }
 
-void registry_tick(struct node *n)
+static void registry_tick(struct node *n)
 {
     struct registry *r = n->registry;
 
@@ -270,7 +271,7 @@ void registry_tick(struct node *n)
     }
 }
 
-int registry_open(struct node *n)
+static int registry_open(struct node *n)
 {
     int rc = registry_table_read(&n->registry->saved, n->settings.dir);
 
@@ -283,8 +284,16 @@ int registry_open(struct node *n)
     return FLO_OK;
 }
 
-void registry_close(struct node *n)
+static void registry_close(struct node *n)
 {
     registry_table_close(&n->registry->log);
     registry_table_close(&n->registry->saved);
 }
+
+const struct module registry_module = {
+    MODULE_STATE(registry),
+    .start[START_MEMBERS] = registry_open,
+    .stop[STOP_LAST] = registry_close,
+    .tick = registry_tick,
+    .hear[MSG_REGISTRY] = registry_hear,
+};

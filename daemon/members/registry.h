@@ -27,11 +27,7 @@ struct registry
     } sent[64]; /* recent proposals, which are not repeated at once */
 };
 
-/* After an error, n->errmsg says why the node must not start. */
-int registry_open(struct node *n);
-void registry_close(struct node *n);
 void registry_replayed(struct node *n);
-void registry_tick(struct node *n);
 
 /* What is in effect. Its entries are valid until the loop runs again. */
 const struct registry_table *registry_current(const struct node *n);
@@ -47,8 +43,6 @@ static inline const struct registry_entry *registry_find(const struct node *n, c
  * FLO_OK: it has that value. FLO_BUSY: not yet. FLO_NOTLEADER: this node has no leader, or is not up to date.
  * FLO_VERSION: a member still runs 0.5.0. FLO_TOOBIG: the registry is full. FLO_INVALID: the key or the value is. */
 int registry_propose(struct node *n, const char *key, const char *value);
-
-void registry_hear(struct node *n, uint32_t from, const struct wire_msg *m);
 
 /* For Raft's state machine. False: the record's body, or the end of the manifest, is damaged. */
 bool registry_apply(struct node *n, struct cursor body, uint64_t index);

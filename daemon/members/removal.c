@@ -9,6 +9,7 @@
 #include "daemon/base/credentials.h"
 #include "daemon/base/link.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/registry.h"
@@ -194,7 +195,8 @@ bool removal_follow(struct node *n)
     return true;
 }
 
-void removal_tick(struct node *n)
+/* Keeps the members' keys in the registry. */
+static void removal_tick(struct node *n)
 {
     const struct credentials *c = n->credentials;
     const struct registry_entry *e;
@@ -216,3 +218,5 @@ void removal_status(const struct node *n, struct node_status *s)
         snprintf(s->notices[NOTICE_AUTHORITY_EXPOSED], STATUS_ERROR_BYTES, "the former node %u", n->credentials->pepper.holder);
     }
 }
+
+const struct module removal_module = {.tick = removal_tick};

@@ -44,9 +44,6 @@ bool removal_trusts(void *data, uint32_t id, const struct channel *ch);
 /* Put the registry's pepper into effect. True: it is new, and the links of other nodes were judged again. */
 bool removal_follow(struct node *n);
 
-/* Keeps the members' keys in the registry. */
-void removal_tick(struct node *n);
-
 void removal_status(const struct node *n, struct node_status *s);
 
 #endif

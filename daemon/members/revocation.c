@@ -10,6 +10,7 @@
 #include "lib/base/error.h"
 #include "daemon/base/credentials.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/members/peers.h"
 
@@ -45,7 +46,7 @@ static void tell_all(struct node *n, bool with_list)
     }
 }
 
-void revocation_greet(struct node *n, uint32_t id)
+static void revocation_greet(struct node *n, uint32_t id)
 {
     struct peer *peer = peers_find(n->peers, id);
 
@@ -55,7 +56,7 @@ void revocation_greet(struct node *n, uint32_t id)
     }
 }
 
-void revocation_hear(struct node *n, uint32_t from, const struct wire_msg *m)
+static void revocation_hear(struct node *n, uint32_t from, const struct wire_msg *m)
 {
     struct peer *peer = peers_find(n->peers, from);
     int rc;
@@ -184,7 +185,7 @@ int revocation_add(struct node *n, const char *name)
 }
 
 /* Sending from here lets many changes share one message. */
-void revocation_tick(struct node *n)
+static void revocation_tick(struct node *n)
 {
     struct revoked *r = &n->credentials->revoked;
 
@@ -197,3 +198,9 @@ void revocation_tick(struct node *n)
         start_saving(n, r);
     }
 }
+
+const struct module revocation_module = {
+    .tick = revocation_tick,
+    .greet = revocation_greet,
+    .hear[MSG_DENYLIST] = revocation_hear,
+};

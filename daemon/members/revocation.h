@@ -24,8 +24,4 @@ int revocation_add(struct node *n, const char *name);
 /* Has that member stored this node's list? "revoked" if so; else "pending" or "unreachable". */
 const char *revocation_state(struct node *n, uint32_t id);
 
-void revocation_greet(struct node *n, uint32_t id);
-void revocation_hear(struct node *n, uint32_t from, const struct wire_msg *m);
-void revocation_tick(struct node *n);
-
 #endif

@@ -1,9 +1,14 @@
-/* See rollback.h. */
-#include "daemon/members/rollback.h"
-
+/* Members whose disks were rolled back.
+ *
+ * Such a node cannot know that itself. So each tells the others how much of the committed log it has on its disk,
+ * and with how much its process began. A process that began with less than its predecessor had was rolled back.
+ * The others remember that only while they run.
+ *
+ * Its leader still believes the old acknowledgements, and needs a new term (G27). Loop thread only. */
 #include <inttypes.h>
 
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/members/handover.h"
 #include "daemon/members/members.h"
 #include "daemon/raft/raft_guard.h"
@@ -25,7 +30,7 @@ static void tell(struct node *n, struct peer *p)
     (void)peers_send(n->peers, p->id, &m); /* else on its next link */
 }
 
-void rollback_greet(struct node *n, uint32_t id)
+static void rollback_greet(struct node *n, uint32_t id)
 {
     tell(n, peers_find(n->peers, id));
 }
@@ -41,7 +46,7 @@ static void name_it(struct node *n, struct peer *p)
 }
 
 /* A process that began without a log has set its own aside: log_divergence.h. */
-void rollback_hear(struct node *n, uint32_t from, const struct wire_msg *m)
+static void rollback_hear(struct node *n, uint32_t from, const struct wire_msg *m)
 {
     const struct known_member *k = members_live(n->members, from);
     struct peer *p = peers_find(n->peers, from);
@@ -69,7 +74,7 @@ static void begin_new_term(struct node *n)
 }
 
 /* A member reports a leader's term once it has applied all that this leader had when they met. */
-void rollback_tick(struct node *n)
+static void rollback_tick(struct node *n)
 {
     for (struct peer *p = n->peers->list; p < n->peers->list + n->peers->n; p++) {
         struct peer_extent *e = &p->extent;
@@ -90,3 +95,9 @@ void rollback_tick(struct node *n)
         }
     }
 }
+
+const struct module rollback_module = {
+    .tick = rollback_tick,
+    .greet = rollback_greet,
+    .hear[MSG_EXTENT] = rollback_hear,
+};

@@ -6,6 +6,7 @@
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
 #include "daemon/base/manual.h"
+#include "daemon/base/module.h"
 #include "daemon/members/bootstrap.h"
 #include "daemon/members/copied.h"
 #include "daemon/members/members.h"
@@ -152,7 +153,7 @@ void standing_called(struct node *n, const struct hello *h)
 
 /* Copies can form a majority and log their own addresses. One that has met its original does not claim to have
  * moved, or it would be believed while the original is down. */
-void standing_tick(struct node *n)
+static void standing_tick(struct node *n)
 {
     const struct known_member *self = members_live(n->members, n->settings.id);
     struct transport *t = n->transport;
@@ -162,3 +163,5 @@ void standing_tick(struct node *n)
     snprintf(t->logged_address, sizeof t->logged_address, "%s", is_logged ? self->rec.address : "");
     t->is_out_of_touch = !n->view.ready && (!n->replayed || uv_now(n->loop) - n->led_until > OUT_OF_TOUCH_MS);
 }
+
+const struct module standing_module = {.tick = standing_tick};

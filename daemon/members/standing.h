@@ -26,6 +26,4 @@ void standing_accepted(struct node *n, uint32_t by);
 void standing_refused(struct node *n, uint32_t by, int rc);
 void standing_called(struct node *n, const struct hello *h);
 
-void standing_tick(struct node *n);
-
 #endif

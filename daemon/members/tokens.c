@@ -10,6 +10,7 @@
 
 #include "lib/base/error.h"
 #include "daemon/base/credentials.h"
+#include "daemon/base/module.h"
 #include "daemon/members/registry.h"
 #include "daemon/members/removal.h"
 #include "daemon/members/voters.h"
@@ -165,7 +166,8 @@ int tokens_admit(struct node *n, const struct invitation *i, const char *text, c
 
 /* ---- The end ------------------------------------------------------------------------------- */
 
-void tokens_tick(struct node *n)
+/* The leader removes the records of what has ended. */
+static void tokens_tick(struct node *n)
 {
     struct credentials *c = n->credentials;
     const struct registry_entry *e;
@@ -185,3 +187,5 @@ void tokens_tick(struct node *n)
     }
     c->sweep_at = uv_now(n->loop) + (n_ended < SWEEP_MAX ? SWEEP_MS : SWEEP_MS / 100);
 }
+
+const struct module tokens_module = {.tick = tokens_tick};

@@ -50,7 +50,4 @@ bool tokens_may_have(const struct node *n, const char *name);
 
 struct token_record token_record_of(const struct registry_entry *e);
 
-/* The leader removes the records of what has ended. */
-void tokens_tick(struct node *n);
-
 #endif

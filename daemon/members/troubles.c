@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "daemon/base/module.h"
 #include "daemon/members/peers.h"
 
 static void tell(struct node *n, const struct peer *p)
@@ -43,7 +44,7 @@ void troubles_set(struct node *n, const struct troubles *t)
     }
 }
 
-void troubles_greet(struct node *n, uint32_t id)
+static void troubles_greet(struct node *n, uint32_t id)
 {
     struct peer *p = peers_find(n->peers, id);
 
@@ -51,7 +52,7 @@ void troubles_greet(struct node *n, uint32_t id)
     tell(n, p);
 }
 
-void troubles_hear(struct node *n, uint32_t from, const struct wire_msg *m)
+static void troubles_hear(struct node *n, uint32_t from, const struct wire_msg *m)
 {
     struct troubles *t = &peers_find(n->peers, from)->troubles;
 
@@ -66,3 +67,5 @@ void troubles_hear(struct node *n, uint32_t from, const struct wire_msg *m)
     memcpy(t->stuck, m->troubles.stuck, sizeof t->stuck);
     memcpy(t->set_aside, m->troubles.set_aside, sizeof t->set_aside);
 }
+
+const struct module troubles_module = {.greet = troubles_greet, .hear[MSG_TROUBLES] = troubles_hear};

@@ -7,8 +7,4 @@
 /* Sends them if they have changed. */
 void troubles_set(struct node *n, const struct troubles *t);
 
-/* There is a new link to that member; it has sent TROUBLES. */
-void troubles_greet(struct node *n, uint32_t id);
-void troubles_hear(struct node *n, uint32_t from, const struct wire_msg *m);
-
 #endif

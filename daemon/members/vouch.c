@@ -2,6 +2,7 @@
 #include "daemon/members/vouch.h"
 
 #include "lib/base/error.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
@@ -33,7 +34,7 @@ void vouch_to_all(struct node *n)
     }
 }
 
-void vouch_hear(struct node *n, const struct wire_msg *m)
+static void vouch_hear(struct node *n, uint32_t, const struct wire_msg *m)
 {
     struct cursor c = cursor_of(m->vouch.record.data, m->vouch.record.len);
     const struct known_member *k;
@@ -87,3 +88,5 @@ int vouch_presented(void *data, const struct hello *h, const uint8_t record[PRES
     members_applied(n->members, &rec, index);
     return FLO_OK;
 }
+
+const struct module vouch_module = {.greet = vouch_to, .hear[MSG_VOUCH] = vouch_hear};

@@ -20,7 +20,6 @@ struct wire_msg;
 
 void vouch_to(struct node *n, uint32_t id);
 void vouch_to_all(struct node *n);
-void vouch_hear(struct node *n, const struct wire_msg *m);
 
 /* The transport's hooks `present` and `presented`; data is the node. */
 bool vouch_present(void *data, uint8_t record[PRESENTED_BYTES]);

@@ -13,6 +13,7 @@
 
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/members/confirmation.h"
 #include "daemon/members/peers.h"
@@ -340,3 +341,5 @@ int programs_forget(struct node *n, const char *name, wire_str why)
     submit_change(n);
     return rc;
 }
+
+const struct module programs_module = {MODULE_STATE(programs), .tick = programs_tick};

@@ -64,11 +64,10 @@ void programs_hear(struct node *n, uint32_t from, uint32_t member, const struct 
 /* A runner on this node has reported. */
 void programs_note_local(struct node *n, const struct runner_report *r, uint32_t left_ms);
 
-/* RUNNERS and ENDINGS: the leader sends them if a list has changed, or after programs_greet for a new link. */
+/* RUNNERS and ENDINGS: the leader sends them if a list has changed, or for a new link. */
 void programs_announce(struct node *n);
-void programs_greet(struct node *n);
-void programs_hear_runners(struct node *n, const struct wire_msg *m);
-void programs_hear_endings(struct node *n, const struct wire_msg *m);
+void programs_hear_runners(struct node *n, uint32_t, const struct wire_msg *m);
+void programs_hear_endings(struct node *n, uint32_t, const struct wire_msg *m);
 
 /* Adds the event that a program has ended by itself on that node, or was found hung. */
 void programs_note_failure(struct node *n, const char *name, uint32_t node);

@@ -6,6 +6,7 @@
 #include <xxhash.h>
 
 #include "lib/base/error.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/members/peers.h"
 
@@ -112,7 +113,7 @@ void programs_announce(struct node *n)
     buf_close(&runners);
 }
 
-void programs_greet(struct node *n)
+static void programs_greet(struct node *n, uint32_t)
 {
     n->programs->announced = 0;
 }
@@ -122,7 +123,7 @@ static bool is_outdated(const struct programs *p, uint64_t term)
     return term < p->listed_term || term <= p->term;
 }
 
-void programs_hear_runners(struct node *n, const struct wire_msg *m)
+void programs_hear_runners(struct node *n, uint32_t, const struct wire_msg *m)
 {
     struct cursor c = cursor_of(m->runners.list.data, m->runners.list.len);
     struct programs *p = n->programs;
@@ -144,7 +145,7 @@ void programs_note_failure(struct node *n, const char *name, uint32_t node)
 }
 
 /* The first list that a daemon gets is about the past, and makes no events. */
-void programs_hear_endings(struct node *n, const struct wire_msg *m)
+void programs_hear_endings(struct node *n, uint32_t, const struct wire_msg *m)
 {
     struct cursor news = cursor_of(m->endings.list.data, m->endings.list.len), all = news;
     struct programs *p = n->programs;
@@ -280,3 +281,15 @@ int programs_status(const struct node *n, struct node_status *s)
     }
     return FLO_OK;
 }
+
+static void hear_runner(struct node *n, uint32_t from, const struct wire_msg *m)
+{
+    programs_hear(n, from, from, m);
+}
+
+const struct module whereabouts_module = {
+    .greet = programs_greet,
+    .hear[MSG_RUNNER] = hear_runner,
+    .hear[MSG_RUNNERS] = programs_hear_runners,
+    .hear[MSG_ENDINGS] = programs_hear_endings,
+};

@@ -169,7 +169,7 @@ static inline bool disk_is_roomy(uint64_t free_bytes, uint64_t min_free_bytes)
     return free_bytes >= min_free_bytes + DISK_HYSTERESIS;
 }
 
-/* daemon/members/rollback.h */
+/* daemon/members/rollback.c */
 enum rollback { ROLLBACK_NONE, ROLLBACK_BEHIND, ROLLBACK_CAUGHT_UP };
 
 #define STATUS_VERSION_BYTES 48

@@ -504,7 +504,7 @@ enum wire_relay_step {
     F(u32, n_stuck) F(str, stuck) F(u32, n_set_aside) F(str, set_aside)
 
 /* How far the sender's log reached when its process `run` started, and up to which committed index it is on
- * the disk now (daemon/members/rollback.h). No answer. */
+ * the disk now (daemon/members/rollback.c). No answer. */
 #define WIRE_EXTENT(F) F(u64, run) F(u64, start_index) F(u64, durable_index)
 
 /* The last entry of the sender's log, whether the sender is a copy that has not caught up, and its voters as

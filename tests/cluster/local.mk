@@ -217,7 +217,7 @@ late_flotillad_LDADD = $(daemon_flotillad_LDADD)
 # reads a version; all of that has to be here, or it comes from the libraries.
 upgrade_shared = lib/format/entry.c lib/wire/handshake.c lib/wire/wire.c
 upgrade_daemon = daemon/main.c daemon/hooks.c daemon/clients/node_status.c daemon/members/voters.c \
-    daemon/transport/transport_accept.c daemon/transport/transport_connect.c
+    daemon/members/presence.c daemon/transport/transport_accept.c daemon/transport/transport_connect.c
 upgrade_worker = workers/main.c ext/functions.c ext/guest/leader_link_connect.c
 next_flags = $(BASE_CPPFLAGS) -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=17 -DENTRY_FORMAT=8
 later_flags = $(BASE_CPPFLAGS) -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=17 -DHANDSHAKE_OLDEST=17 -DENTRY_FORMAT=8

@@ -17,7 +17,7 @@
 
 static jmp_buf refused;
 #define abort() longjmp(refused, 1)
-#include "daemon/host.h"
+#include "tests/unit/host.h"
 #include "daemon/fsm.c"
 #undef abort
 #include "daemon/members/members.c"

@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "lib/base/error.h"
-#include "daemon/host.h"
+#include "tests/unit/host.h"
 #include "tests/fuzz/fuzz.h"
 
 static struct programs programs;
@@ -84,9 +84,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         if (m.type == MSG_RUNNER) {
             hear(l, &m, now);
         } else if (m.type == MSG_RUNNERS) {
-            programs_hear_runners(&node, &m);
+            programs_hear_runners(&node, 0, &m);
         } else if (m.type == MSG_ENDINGS) {
-            programs_hear_endings(&node, &m);
+            programs_hear_endings(&node, 0, &m);
         }
         REQUIRE(ended == 0 || ledger_admits(l, ended) == FLO_LOST);
         check_status();

@@ -93,7 +93,7 @@ static void start(void *arg, uint64_t number)
 
     (void)number;
     settings_for((int)(n - nodes), &s);
-    if (host_start(n->host, &n->daemon->loop, &s) != 0) {
+    if (host_start(n->node, &n->daemon->loop, &s) != 0) {
         broken("node %u does not start: %s", s.id, n->node->errmsg);
     }
 }
@@ -108,8 +108,7 @@ void node_up(int i)
     note("node %d up", i + 1);
     n->unpowered = false;
     n->daemon = proc_new(i, true);
-    n->host = calloc(1, sizeof *n->host);
-    n->node = &n->host->node;
+    n->node = modules_new_node();
     at(n->daemon, 0, start, n, 0);
 }
 

@@ -245,12 +245,20 @@ WRAP(void, readers_handle, struct leader *l, uint32_t from, const struct wire_ms
     }
 }
 
-WRAP(void, proposals_hear_unread, struct node *n, const struct wire_msg *m)
+WRAP(bool, modules_hear, struct node *n, uint32_t from, const struct wire_msg *m)
 {
+    if (m->type == MSG_STORED) {
+        hear_stored(n, from, m);
+        return true;
+    }
+    if (m->type != MSG_UNREAD) {
+        return __real_modules_hear(n, from, m);
+    }
     note("node %u hears UNREAD", n->settings.id);
     count(unread_promised);
-    __real_proposals_hear_unread(n, m);
+    __real_modules_hear(n, from, m);
     reached(PROMISED, (int)n->settings.id - 1);
+    return true;
 }
 
 static bool has_slot(struct read_lease *l)

@@ -119,7 +119,7 @@ uint64_t raft_log_first(int i)
 /* A journal that is closed has forgotten where it ends. */
 static uint64_t next_on_disk(int i)
 {
-    uint64_t next = nodes[i].daemon != NULL ? nodes[i].host->backend.store.journal.next : 0;
+    uint64_t next = nodes[i].daemon != NULL ? nodes[i].node->backend->store.journal.next : 0;
 
     return next != 0 ? next : logs[i].stored;
 }
@@ -272,7 +272,7 @@ static struct flight *flight_new(int from, const struct raft_message *m)
 static void arrive(void *arg, uint64_t number)
 {
     struct flight *f = arg;
-    struct streams *s = &nodes[f->to].host->backend.streams;
+    struct streams *s = &nodes[f->to].node->backend->streams;
     struct raft_message m = f->m;
     char label[40]; /* as transport.h has it */
 

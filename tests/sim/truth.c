@@ -18,7 +18,7 @@ static uint64_t term, term_since; /* the newest among the healthy nodes */
 void truth_observe(void)
 {
     for (unsigned i = 0; i < sim.n; i++) {
-        uint64_t next = nodes[i].host->backend.store.journal.next;
+        uint64_t next = nodes[i].node->backend->store.journal.next;
 
         if (next != stored[i].next) {
             stored[i].next = next;

@@ -462,51 +462,9 @@ int uv_resident_set_memory(size_t *rss)
 
 /* ---- HTTP, and the key-value API with it: left out ----------------------------------------- */
 
-int http_start(struct http **h, uv_loop_t *loop, struct node *n,
-               const char *address, char *errmsg, size_t errmsg_n)
-{
-    (void)loop;
-    (void)n;
-    (void)address;
-    (void)errmsg;
-    (void)errmsg_n;
-    *h = NULL;
-    return 0;
-}
+const struct module http_module = {}, relay_module = {};
 
 void http_listen_in_directory(struct http *h)
 {
     (void)h;
-}
-
-void http_stop(struct http *h, void (*cb)(void *data), void *data)
-{
-    (void)h;
-    (void)cb;
-    (void)data;
-}
-
-void relay_message(struct node *n, uint32_t from, const struct wire_msg *m)
-{
-    (void)n;
-    (void)from;
-    (void)m;
-    abort(); /* nobody here speaks HTTP */
-}
-
-void relay_tick(struct node *n)
-{
-    (void)n;
-}
-
-void relay_forget(struct node *n, uint32_t from)
-{
-    (void)n;
-    (void)from;
-}
-
-void http_serve_kv(struct http *h, struct sql_service *kv)
-{
-    (void)h;
-    (void)kv;
 }

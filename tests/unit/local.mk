@@ -105,7 +105,7 @@ UNIT_TESTS = \
     tests/unit/test_wire \
     tests/unit/test_worker
 check_PROGRAMS += $(UNIT_TESTS)
-EXTRA_DIST += tests/unit/kind.h tests/unit/seed.h
+EXTRA_DIST += tests/unit/host.h tests/unit/kind.h tests/unit/seed.h
 
 # Those that have tests with deadlines: see kind.h.
 TIMED_UNIT_TESTS = $(basename $(shell cd $(srcdir) && grep -l choose_by_kind $(UNIT_TESTS:=.c)))

@@ -39,7 +39,7 @@ int setup(void **state)
     f->n->settings.max_transaction_bytes = 1 << 20;
     f->n->peers->node = f->n;
     f->n->upkeep->node = f->n;
-    read_index_init(f->n->read_index, f->n);
+    read_index_init(f->n);
     f->n->read_lease->node = f->n;
     assert_int_equal(db_create(f->n, "app", &f->db), FLO_OK);
     run_all(f->db);

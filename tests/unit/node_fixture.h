@@ -6,7 +6,7 @@
 #include <uv.h>
 
 #include "daemon/db/db.h"
-#include "daemon/host.h"
+#include "tests/unit/host.h"
 
 struct fixture
 {

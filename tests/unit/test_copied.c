@@ -36,7 +36,7 @@ static int set_up(void **state)
     n->raft.current_term = n->raft.trail.snapshot.term = TERM;
     n->raft.last_stored = n->raft.trail.snapshot.index = OWN_END;
     n->raft_started = n->was_copied = true;
-    leader_init(n->leader, n);
+    leader_init(n);
     return 0;
 }
 

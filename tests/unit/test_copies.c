@@ -13,7 +13,7 @@
 #include "daemon/base/link.h"
 #include "daemon/db/db.h"
 #include "daemon/db/repair/db_copies.h"
-#include "daemon/host.h"
+#include "tests/unit/host.h"
 #include "daemon/members/peers.h"
 
 #define TERM 4

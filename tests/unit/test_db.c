@@ -402,15 +402,15 @@ static void test_last_good_copy(void **state)
 
     commit_first(f->db);
     run_all(f->db);
-    scrub_init(f->n->scrub, f->n);
+    scrub_init(f->n);
     add_peer(f->n, &other, DB_DESYNCED);
     scrub_page_corrupt(f->db, 1, false);
-    scrub_tick(f->n->scrub);
+    scrub_tick(f->n);
     assert_int_equal(f->db->state, DB_IS_GOOD);
     resync_force(f->n, "forced");
     assert_int_equal(f->db->state, DB_IS_GOOD);
     other.health = DB_HEALTHY;
-    scrub_tick(f->n->scrub);
+    scrub_tick(f->n);
     assert_int_equal(f->db->state, DB_IS_DESYNCED);
     f->n->peers->n = 0;
 }

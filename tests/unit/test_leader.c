@@ -14,7 +14,7 @@
 #include "lib/replica/replica.h"
 #include "daemon/writers/lease_impl.h"
 #include "daemon/db/db.h"
-#include "daemon/host.h"
+#include "tests/unit/host.h"
 #include "daemon/leader/leader.h"
 #include "daemon/members/peers.h"
 #include "tests/unit/node_fixture.h"
@@ -30,7 +30,7 @@ static int setup_leader(void **state)
     n = ((struct fixture *)*state)->n;
     n->settings.election_ms = 1 << 30; /* it is never in doubt */
     node_is_alive(n);
-    leader_init(n->leader, n);
+    leader_init(n);
     n->raft.state = RAFT_LEADER;
     n->raft.current_term = n->leader->ready_term = TERM;
     return 0;

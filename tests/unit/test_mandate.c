@@ -34,7 +34,7 @@ static int set_up(void **state)
     l = n->leader;
     n->settings.election_ms = 1U << 30; /* it is never in doubt */
     node_is_alive(n);
-    leader_init(l, n);
+    leader_init(n);
     for (unsigned i = 0; i < VOTERS; i++) {
         servers[i] = (struct raft_server){.id = i + 1, .role = RAFT_VOTER};
     }

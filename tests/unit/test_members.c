@@ -11,7 +11,7 @@
 
 #include "lib/base/error.h"
 #include "lib/directory/nodefile.h"
-#include "daemon/host.h"
+#include "tests/unit/host.h"
 #include "daemon/members/members.h"
 
 /* ---------------------------- fixture ---------------------------- */
@@ -44,7 +44,7 @@ static int setup(void **state)
         s->id = i + 1;
         snprintf(s->address, sizeof s->address, "host:%u", 7001 + i);
     }
-    members_init(m, &host.node);
+    members_init(&host.node);
     return 0;
 }
 
@@ -89,7 +89,7 @@ static bool connects_after(uint64_t ms)
     host.node.loop->time += ms;
     host.node.idle = true; /* so that it sends no report */
     host.node.peers->announced_at = uv_now(host.node.loop);
-    peers_tick(host.node.peers);
+    peers_tick(&host.node);
     return attempt != NULL;
 }
 
@@ -251,7 +251,7 @@ static void many(void **state)
 static void outdated_refusal(void **state)
 {
     (void)state;
-    peers_start(host.node.peers, &host.node);
+    peers_start(&host.node);
     assert_true(connects_after(0));
     applied(3, 300, false, 1);
     attempt->cb(attempt, NULL, FLO_IDENTITY);

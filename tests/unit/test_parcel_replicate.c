@@ -34,7 +34,7 @@
 #include "daemon/db/db.h"
 #include "daemon/db/parcels/parcels.h"
 #include "daemon/db/parcels/parcel_replicate.h"
-#include "daemon/host.h"
+#include "tests/unit/host.h"
 #include "daemon/members/peers.h"
 #include "tests/unit/fake_worker.h"
 #include "tests/unit/seed.h"
@@ -399,7 +399,7 @@ static void tick(unsigned ms)
 {
     w->now += ms;
     for (uint32_t id = 1; id <= w->n; id++) {
-        parcels_tick(node(id)->parcels);
+        parcels_tick(node(id));
     }
 }
 
@@ -508,7 +508,7 @@ static void make_node(uint32_t id)
     db->fsm = db->applied = (struct position){TXID - 1, 0x55};
     db->fsm_pages = 3;
     db->page_size = 4096;
-    assert_int_equal(parcels_start(n->parcels, n), FLO_OK);
+    assert_int_equal(parcels_start(n), FLO_OK);
 }
 
 /* An entry of the transaction, and noise: only a replica would look at that. */
@@ -556,7 +556,7 @@ static void stop_node(uint32_t id)
             connect_nodes(id, other, false);
         }
     }
-    parcels_close(p);
+    parcels_close(p->node);
     while (fake_worker_run(&p->worker) || fake_worker_end(&p->worker)) {
     }
     p->worker.close_cb(&p->worker);
@@ -981,7 +981,7 @@ static void test_receiver_restarts(void **state)
         step();
     }
     stop_node(2);
-    assert_int_equal(parcels_start(node(2)->parcels, node(2)), FLO_OK);
+    assert_int_equal(parcels_start(node(2)), FLO_OK);
     connect_nodes(1, 2, true);
     run_until_done();
     assert_int_equal(w->rc, FLO_OK);
@@ -1141,7 +1141,7 @@ static void test_stopped_before_it_is_deleted(void **state)
     stop_node(2);
     assert_int_equal(w->db[2].n_readers, 0);
     assert_int_equal(size_at(2), -1);
-    assert_int_equal(parcels_start(node(2)->parcels, node(2)), FLO_OK);
+    assert_int_equal(parcels_start(node(2)), FLO_OK);
 }
 
 /* Pieces still come to a member when the log has decided, and its replica has the transaction
@@ -1291,7 +1291,7 @@ static void test_found_at_the_start(void **state)
     (void)state;
     give_all();
     stop_node(2);
-    assert_int_equal(parcels_start(node(2)->parcels, node(2)), FLO_OK);
+    assert_int_equal(parcels_start(node(2)), FLO_OK);
     node(2)->view.ready = true;
     pass(12000);
     assert_true(has_whole(2));
@@ -1299,7 +1299,7 @@ static void test_found_at_the_start(void **state)
     stop_node(2);
     path_of(2, path);
     assert_int_equal(truncate(path, 50), 0);
-    assert_int_equal(parcels_start(node(2)->parcels, node(2)), FLO_OK);
+    assert_int_equal(parcels_start(node(2)), FLO_OK);
     pass(100);
     assert_int_equal(size_at(2), -1);
 }

@@ -42,7 +42,7 @@
 #include "daemon/db/repair/resync.h"
 #include "daemon/db/repair/resync_internal.h"
 #include "daemon/db/repair/scrub.h"
-#include "daemon/host.h"
+#include "tests/unit/host.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"
 #include "tests/unit/fake_worker.h"
@@ -370,7 +370,7 @@ static void tick(unsigned ms)
     report();
     for (uint32_t id = 1; id <= NODES; id++) {
         resync_tick(&w->host[id].node);
-        scrub_tick(w->host[id].node.scrub);
+        scrub_tick(&w->host[id].node);
     }
 }
 
@@ -619,7 +619,7 @@ static int setup(void **state)
         }
         n->peers->n = k;
         n->dbs = db;
-        scrub_init(n->scrub, n);
+        scrub_init(n);
         db->node = n;
         db->state = DB_IS_OPENING;
         snprintf(db->name, sizeof db->name, "app");
@@ -636,7 +636,7 @@ static int teardown(void **state)
     }
     run_until(all_idle);
     for (uint32_t id = 1; id <= NODES; id++) {
-        scrub_close(w->host[id].node.scrub);
+        scrub_close(&w->host[id].node);
         replica_close(&w->db[id].replica);
         for (uint32_t b = 1; b <= NODES; b++) {
             lose_queue(id, b);

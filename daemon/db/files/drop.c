@@ -7,6 +7,7 @@
 
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/repair/db_damage.h"
@@ -447,7 +448,7 @@ static void free_those_over(struct node *n)
     }
 }
 
-void drops_tick(struct node *n)
+static void drops_tick(struct node *n)
 {
     for (struct drop *d = n->drops; d != NULL; d = d->next) {
         if (!d->over) {
@@ -457,7 +458,8 @@ void drops_tick(struct node *n)
     free_those_over(n);
 }
 
-void drops_close(struct node *n)
+/* The node closes: all are told FLO_SHUTDOWN. */
+static void drops_close(struct node *n)
 {
     for (struct drop *d = n->drops; d != NULL; d = d->next) {
         if (!d->over) {
@@ -466,3 +468,10 @@ void drops_close(struct node *n)
     }
     free_those_over(n);
 }
+
+static bool is_busy(const struct node *n)
+{
+    return n->drops != NULL;
+}
+
+const struct module drops_module = {.stop[STOP_WORK] = drops_close, .tick = drops_tick, .is_busy = is_busy};

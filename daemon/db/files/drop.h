@@ -42,9 +42,4 @@ void drop_use_lock(struct drop *d, uint64_t grant, struct position at);
 /* done is not called. What was proposed goes on. */
 void drop_forget(struct drop *d);
 
-void drops_tick(struct node *n);
-
-/* The node closes: all are told FLO_SHUTDOWN. */
-void drops_close(struct node *n);
-
 #endif

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "lib/directory/db_place.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/members/peers.h"
@@ -60,6 +61,8 @@ static void forget_first(struct node *n)
     free(f);
 }
 
+static void folders_tick(struct node *n);
+
 static void remove_done(uv_work_t *work, int status)
 {
     struct node *n = ((struct gone_folder *)work->data)->node;
@@ -80,7 +83,8 @@ static bool is_removing_files(const struct node *n)
     return db != NULL;
 }
 
-void folders_tick(struct node *n)
+/* Also called while the node closes, so that the waiting folders are freed. */
+static void folders_tick(struct node *n)
 {
     struct gone_folder *f;
 
@@ -97,7 +101,7 @@ void folders_tick(struct node *n)
     }
 }
 
-void folders_handle(struct node *n, const struct wire_msg *m)
+static void folders_handle(struct node *n, uint32_t, const struct wire_msg *m)
 {
     struct gone_folder **link = &n->gone_folders, *f = calloc(1, sizeof *f);
     unsigned n_waiting = 0;
@@ -116,3 +120,9 @@ void folders_handle(struct node *n, const struct wire_msg *m)
     *link = f;
     folders_tick(n);
 }
+
+const struct module folders_module = {
+    .stop[STOP_WORK] = folders_tick,
+    .tick = folders_tick,
+    .hear[MSG_FOLDER_GONE] = folders_handle,
+};

@@ -16,10 +16,4 @@ bool folder_name_inside(const char *folder, wire_str name);
 /* Tell the others. folder: its path below the node's directory. */
 void folders_announce(struct node *n, const char *folder);
 
-/* FOLDER_GONE */
-void folders_handle(struct node *n, const struct wire_msg *m);
-
-/* Call this also while the node closes, so that the waiting folders are freed. */
-void folders_tick(struct node *n);
-
 #endif

@@ -22,6 +22,7 @@
 #include "lib/replica/replica.h"
 #include "daemon/base/credentials.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/base/user.h"
 #include "daemon/db/db.h"
@@ -493,16 +494,19 @@ static void take_next(struct new_files *a)
 
 /* ---- Its life ------------------------------------------------------------------------ */
 
-void new_files_tick(struct new_files *a)
+static void new_files_tick(struct node *n)
 {
+    struct new_files *a = n->new_files;
+
     if (a->scan == NULL && now(a) >= a->next_scan) {
         scan(a);
     }
     take_next(a);
 }
 
-int new_files_start(struct new_files *a, struct node *n)
+static int new_files_start(struct node *n)
 {
+    struct new_files *a = n->new_files;
     int rc = worker_start(&a->worker, n->loop, "adopt");
 
     a->node = n;
@@ -510,7 +514,7 @@ int new_files_start(struct new_files *a, struct node *n)
     a->running = rc == FLO_OK;
     a->worker.data = a;
     n->n_workers += a->running;
-    return rc;
+    return a->running ? FLO_OK : node_fail_thread(n, "adoption thread");
 }
 
 static void closed(struct worker *w)
@@ -522,8 +526,10 @@ static void closed(struct worker *w)
     name_list_free(&a->files);
 }
 
-void new_files_close(struct new_files *a)
+static void new_files_close(struct node *n)
 {
+    struct new_files *a = n->new_files;
+
     if (a->take != NULL && a->take->job.run == NULL) {
         proposal_cancel(&a->take->proposal);
         take_over(a->take, FLO_SHUTDOWN);
@@ -710,3 +716,16 @@ uint32_t new_files_lost_commits(const struct new_files *a, wire_str one)
     }
     return n;
 }
+
+static bool is_busy(const struct node *n)
+{
+    return n->new_files->take != NULL;
+}
+
+const struct module new_files_module = {
+    MODULE_STATE(new_files),
+    .start[START_THREADS] = new_files_start,
+    .stop[STOP_THREADS] = new_files_close,
+    .tick = new_files_tick,
+    .is_busy = is_busy,
+};

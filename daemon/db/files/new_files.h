@@ -52,10 +52,6 @@ struct new_files
     struct adopt_take *take;     /* under way: one file at a time */
 };
 
-int new_files_start(struct new_files *a, struct node *n);
-void new_files_tick(struct new_files *a);
-void new_files_close(struct new_files *a);
-
 /* Does the worker have the files of this database now? */
 bool new_files_has_open(const struct new_files *a, const char *name);
 

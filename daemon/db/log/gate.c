@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "lib/base/error.h"
+#include "daemon/base/module.h"
 #include "daemon/db/db_impl.h"
 #include "daemon/db/log/db_lack.h"
 #include "daemon/db/log/lack_file.h"
@@ -296,21 +297,36 @@ static void look_for_stall(struct gate *g)
     n->is_stalled = uv_now(n->loop) - g->stalled_since >= n->settings.election_ms;
 }
 
-void gate_tick(struct gate *g)
+static void gate_tick(struct node *n)
 {
-    if (!raft_guard_entries_wait(g->node->guard)) {
+    struct gate *g = n->gate;
+
+    if (!raft_guard_entries_wait(n->guard)) {
         stop_waiting(g);
     } else if (g->need.type != 0) {
         ask_leader(g);
     }
     look_for_stall(g);
-    dbs_lack_tick(g->node);
-    lack_file_tick(g->node->lack_file);
-    gate_report(g->node);
+    dbs_lack_tick(n);
+    lack_file_tick(n->lack_file);
+    gate_report(n);
 }
 
-void gate_start(struct gate *g, struct node *n)
+static int gate_start(struct node *n)
 {
-    *g = (struct gate){.node = n, .counted_index = raft_last_index(&n->raft), .stalled_since = uv_now(n->loop)};
+    *n->gate = (struct gate){.node = n, .counted_index = raft_last_index(&n->raft), .stalled_since = uv_now(n->loop)};
     lack_file_start(n->lack_file, n);
+    return FLO_OK;
 }
+
+static bool is_busy(const struct node *n)
+{
+    return n->lack.n_databases > 0 || raft_guard_entries_wait(n->guard);
+}
+
+const struct module gate_module = {
+    MODULE_STATE(gate),
+    .start[START_LOG] = gate_start,
+    .tick = gate_tick,
+    .is_busy = is_busy,
+};

@@ -33,10 +33,6 @@ struct gate
     uint64_t ask_at; /* uv_now() */
 };
 
-/* After raft_start. */
-void gate_start(struct gate *g, struct node *n);
-void gate_tick(struct gate *g);
-
 /* On a follower. False: ask again later. True: the caller must store the entry. */
 bool gate_admits_entry(struct gate *g, const struct raft_arrival *a);
 

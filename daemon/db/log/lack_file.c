@@ -8,6 +8,7 @@
 #include "lib/base/dirfile.h"
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/db/db.h"
 #include "daemon/db/parcels/parcels.h"
 #include "daemon/raft/raft_guard.h"
@@ -154,3 +155,5 @@ void lack_file_start(struct lack_file *f, struct node *n)
         }
     }
 }
+
+const struct module lack_file_module = {MODULE_STATE(lack_file)};

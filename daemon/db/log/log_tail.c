@@ -5,6 +5,7 @@
 #include <xxhash.h>
 
 #include "lib/base/error.h"
+#include "daemon/base/module.h"
 #include "daemon/db/db.h"
 #include "daemon/db/parcels/parcels.h"
 #include "daemon/raft/raft_guard.h"
@@ -59,8 +60,10 @@ int log_tail_read(struct node *n, const struct journal_content *log)
     return rc;
 }
 
-void log_tail_close(struct log_tail *t)
+void log_tail_close(struct node *n)
 {
+    struct log_tail *t = n->log_tail;
+
     buf_close(&t->records);
 }
 
@@ -95,3 +98,5 @@ bool log_tail_drops(const struct db *db)
 
     return r != NULL && r->after.txid == 0;
 }
+
+const struct module log_tail_module = {MODULE_STATE(log_tail), .stop[STOP_LAST] = log_tail_close};

@@ -21,7 +21,7 @@ struct log_tail
 int log_tail_read(struct node *n, const struct journal_content *log);
 
 /* Once the log is replayed. Idempotent. */
-void log_tail_close(struct log_tail *t);
+void log_tail_close(struct node *n);
 
 /* The txid of the database's first unapplied transaction that ends with this checksum, or 0. */
 uint64_t log_tail_find(const struct db *db, uint64_t checksum);

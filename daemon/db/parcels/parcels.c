@@ -17,6 +17,7 @@
 #include "lib/base/error.h"
 #include "lib/replica/replica.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/log/lack_file.h"
@@ -500,8 +501,9 @@ static void look(struct kept_parcel *k)
     }
 }
 
-void parcels_tick(struct parcels *p)
+void parcels_tick(struct node *n)
 {
+    struct parcels *p = n->parcels;
     struct kept_parcel *next;
 
     if (p->list == NULL) {
@@ -511,7 +513,7 @@ void parcels_tick(struct parcels *p)
         next = k->next;
         look(k);
     }
-    spreads_tick(p->node);
+    spreads_tick(n);
 }
 
 /* ---- Its life -------------------------------------------------------------------- */
@@ -543,8 +545,9 @@ static int find_old(struct parcels *p)
     return rc;
 }
 
-int parcels_start(struct parcels *p, struct node *n)
+int parcels_start(struct node *n)
 {
+    struct parcels *p = n->parcels;
     int rc;
 
     *p = (struct parcels){.node = n};
@@ -555,7 +558,7 @@ int parcels_start(struct parcels *p, struct node *n)
         p->running = true;
         n->n_workers++;
     }
-    return rc;
+    return rc == FLO_OK ? FLO_OK : node_fail(n, rc, "parcels/, or its thread", flo_strerror(rc));
 }
 
 static void closed(struct worker *w)
@@ -580,11 +583,33 @@ static void closed(struct worker *w)
     spreads_tick(p->node);
 }
 
-void parcels_close(struct parcels *p)
+void parcels_close(struct node *n)
 {
+    struct parcels *p = n->parcels;
+
     if (p->running) {
         p->running = false;
-        spreads_close(p->node);
+        spreads_close(n);
         worker_close(&p->worker, closed);
     }
 }
+
+static bool is_busy(const struct node *n)
+{
+    return n->parcels->list != NULL;
+}
+
+static void hear(struct node *n, uint32_t from, const struct wire_msg *m)
+{
+    parcels_handle(n->parcels, from, m);
+}
+
+const struct module parcels_module = {
+    MODULE_STATE(parcels),
+    .start[START_THREADS] = parcels_start,
+    .stop[STOP_LINKS] = parcels_close,
+    .tick = parcels_tick,
+    .is_busy = is_busy,
+    .hear[MSG_PARCEL] = hear,
+    .hear[MSG_PARCEL_OFF] = hear,
+};

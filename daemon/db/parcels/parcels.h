@@ -37,9 +37,9 @@ struct parcels
 };
 
 /* Find those that are there. FLO_NOMEM. */
-int parcels_start(struct parcels *p, struct node *n);
-void parcels_close(struct parcels *p);
-void parcels_tick(struct parcels *p);
+int parcels_start(struct node *n);
+void parcels_close(struct node *n);
+void parcels_tick(struct node *n);
 
 /* PARCEL, PARCEL_OFF */
 void parcels_handle(struct parcels *p, uint32_t from, const struct wire_msg *m);

@@ -29,6 +29,7 @@
 #include "lib/base/error.h"
 #include "lib/wire/pages.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/repair/resync_internal.h"
@@ -735,3 +736,22 @@ bool resync_idle(const struct node *n)
 {
     return source_idle(n) && count_targets(n) == 0;
 }
+
+static void resync_order(struct node *n, uint32_t from,
+                         const struct wire_msg *m)
+{
+    struct wire_msg answer = {.type = MSG_RESULT, .request = m->request};
+
+    resync_force(n, m->resync_order.reason);
+    peers_send(n->peers, from, &answer);
+}
+
+const struct module resync_module = {
+    .tick = resync_tick,
+    .peer_down = resync_peer_down,
+    .hear[MSG_RESYNC_BEGIN] = resync_handle,
+    .hear[MSG_RESYNC_HASHES] = resync_handle,
+    .hear[MSG_PAGES] = resync_handle,
+    .hear[MSG_PAGES_ACK] = resync_handle,
+    .hear[MSG_RESYNC_ORDER] = resync_order,
+};

@@ -41,6 +41,7 @@
 
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
+#include "daemon/base/module.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/repair/db_damage.h"
@@ -350,14 +351,16 @@ static void start(struct scrub *s)
     post(s, &db->worker, open_run, open_done);
 }
 
-void scrub_tick(struct scrub *s)
+void scrub_tick(struct node *n)
 {
-    for (struct db *db = s->node->dbs; db != NULL; db = db->next) {
+    struct scrub *s = n->scrub;
+
+    for (struct db *db = n->dbs; db != NULL; db = db->next) {
         if (db->scrub.unrepaired) {
             repair(db);
         }
     }
-    if (s->node->settings.scrub_rate_bytes != 0) {
+    if (n->settings.scrub_rate_bytes != 0) {
         earn(s);
         start(s);
     }
@@ -365,9 +368,10 @@ void scrub_tick(struct scrub *s)
 
 /* ---- Beginning and end ---------------------------------------------------------------- */
 
-void scrub_init(struct scrub *s, struct node *n)
+int scrub_init(struct node *n)
 {
-    *s = (struct scrub){.node = n, .credit_at = uv_now(n->loop)};
+    *n->scrub = (struct scrub){.node = n, .credit_at = uv_now(n->loop)};
+    return FLO_OK;
 }
 
 /* Between half of the time and all of it: nodes and databases that start
@@ -381,9 +385,18 @@ void scrub_db_init(struct scrub_db *d, const struct node *n, const char *name)
     d->due_at = uv_now(n->loop) + most / 2 + dice % (most - most / 2 + 1);
 }
 
-void scrub_close(struct scrub *s)
+void scrub_close(struct node *n)
 {
+    struct scrub *s = n->scrub;
+
     assert(s->db == NULL);
     free(s->image);
     s->image = NULL;
 }
+
+const struct module scrub_module = {
+    MODULE_STATE(scrub),
+    .start[START_STATE] = scrub_init,
+    .stop[STOP_LAST] = scrub_close,
+    .tick = scrub_tick,
+};

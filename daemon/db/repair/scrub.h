@@ -64,16 +64,16 @@ struct scrub
     size_t image_bytes;
 };
 
-void scrub_init(struct scrub *s, struct node *n);
+int scrub_init(struct node *n);
 
 /* A database became known: its first round is due some time later. */
 void scrub_db_init(struct scrub_db *d, const struct node *n, const char *name);
 
 /* Go on, if the rate allows. Starts nothing while the node stops. */
-void scrub_tick(struct scrub *s);
+void scrub_tick(struct node *n);
 
 /* Free what it owns; after the workers were closed. */
-void scrub_close(struct scrub *s);
+void scrub_close(struct node *n);
 
 /* A page of a replica is not what was written: say so, count it, and have it
  * repaired by resync, as soon as there is a good copy elsewhere. Until then this one
