@@ -348,12 +348,12 @@ static int snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[],
         return RAFT_BUSY;
     }
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
-        if (!db->dropped && upkeep_keeps_log_for(n->upkeep, db)) {
+        if (!db_is_dropped(db) && upkeep_keeps_log_for(n->upkeep, db)) {
             return RAFT_BUSY;
         }
         /* A manifest between two records of a transaction would have a node
          * that starts from it see the second one only. */
-        if (!db->dropped && rest_may_come(n, db)) {
+        if (!db_is_dropped(db) && rest_may_come(n, db)) {
             return RAFT_BUSY;
         }
     }

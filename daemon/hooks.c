@@ -189,7 +189,7 @@ static int put_databases(struct node *n, struct buf *b, struct buf *lives, uint3
 
     *count = 0;
     for (struct db *db = n->dbs; db != NULL && rc == FLO_OK; db = db->next) {
-        if ((db->dropped && !db->leaving) || /* until then others wait: daemon/db/files/drop.h */
+        if ((db_is_dropped(db) && !db_is_leaving(db)) || /* until then others wait: daemon/db/files/drop.h */
             (!all && db_is_unchecked(db))) {
             continue;
         }

@@ -56,7 +56,7 @@ static void fill_awake(const struct db *db, struct db_status *d)
     d->wal_frames = db->wal_frames;
     d->verdict = verdict_of(db);
     d->is_unchecked = db_is_unchecked(db);
-    d->has_open_error = db->state == DB_IS_OPENING && db->open_error[0] != '\0';
+    d->has_open_error = db->state == DB_IS_OPENING && db->opening.error[0] != '\0';
     d->lock_waiters = db->lockq.n_waiters + lease_waiters(db);
     if (db->lockq.holder != 0) {
         d->lock_holder = client_links_member(db->node->client_links, db->lockq.holder_node);
@@ -64,7 +64,7 @@ static void fill_awake(const struct db *db, struct db_status *d)
     }
     d->lock_pid = lease_writer_pid(db);
     (void)replication_progress(db->node, db->name, &d->large);
-    d->queued_bytes = db->pending_bytes;
+    d->queued_bytes = db->pending.bytes;
     fill_scrub(&db->scrub, d);
     if (db_facts(db).elsewhere == ELSEWHERE_UNDECIDED) {
         db_copies_look(db, &d->copies);
@@ -75,8 +75,8 @@ static void fill_awake(const struct db *db, struct db_status *d)
     d->stuck_pid = stuck_pid(db);
     if (d->stuck_pid != 0) {
         d->verdict.state = "stuck";
-    } else if (db->state == DB_IS_OPENING && db->unfinished != NULL) {
-        d->verdict.state = db->unfinished;
+    } else if (db->state == DB_IS_OPENING && db->opening.unfinished != NULL) {
+        d->verdict.state = db->opening.unfinished;
     }
 }
 
@@ -129,7 +129,7 @@ static void explain_unready(const struct db *db, char why[READY_REASON_BYTES])
 
     db_status_of(db->node, db->row, &d);
     if (d.has_open_error) {
-        snprintf(why, READY_REASON_BYTES, "cannot open database %s: %s", d.name, db->open_error);
+        snprintf(why, READY_REASON_BYTES, "cannot open database %s: %s", d.name, db->opening.error);
     } else if (d.copies.n == 0) {
         snprintf(why, READY_REASON_BYTES, "database %s: %s", d.name, d.verdict.state);
     } else {
@@ -144,7 +144,7 @@ static void explain_unready(const struct db *db, char why[READY_REASON_BYTES])
 /* One that is waited for, or has a long transaction, is busy without a commit. */
 static uint64_t busyness(const struct db *db)
 {
-    return db->heat + db->lockq.n_waiters + lease_waiters(db) + (db->owner == DB_FOR_WRITER);
+    return db->sleep.heat + db->lockq.n_waiters + lease_waiters(db) + (db->use.owner == DB_FOR_WRITER);
 }
 
 /* Keeps the BUSIEST in order, the busiest first. */
@@ -186,11 +186,11 @@ int db_status_summarise(const struct node *n, struct node_status *s)
         if (!condition_is_ready(condition) && s->summary.unready++ == 0) {
             explain_unready(db, s->summary.why_unready);
         }
-        s->summary.opening += db->was_in_use && db_is_unchecked(db);
+        s->summary.opening += db->sleep.was_in_use && db_is_unchecked(db);
         s->summary.bytes += (uint64_t)db->n_pages * db->page_size;
         if (condition_is_sick(condition) && s->summary.sick++ < SICK_MAX && !all) {
             db_status_of(n, db->row, &s->databases[s->n_databases++]);
-        } else if (!all && db->is_used) {
+        } else if (!all && db->sleep.is_used) {
             rank(db, best, &n_best);
         }
     }

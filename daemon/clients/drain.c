@@ -172,8 +172,8 @@ static bool hand_over(struct node *n)
 static bool all_open(const struct node *n)
 {
     for (const struct db *db = n->dbs; db != NULL; db = db->next) {
-        if (!db->dropped &&
-            ((db->state != DB_IS_GOOD && !db_is_waking(db)) || db->resting ||
+        if (!db_is_dropped(db) &&
+            ((db->state != DB_IS_GOOD && !db_is_waking(db)) || db->rest.is_due ||
              db->applied.txid + CAUGHT_UP_TXIDS < db->fsm.txid)) {
             return false;
         }
@@ -186,7 +186,7 @@ static bool any_open(const struct node *n)
 {
     for (const struct db *db = n->dbs; db != NULL; db = db->next) {
         if (db->state == DB_IS_GOOD || db->state == DB_IS_OPENING ||
-            (db->state == DB_IS_CLOSED && db->owner == DB_FOR_REST)) {
+            (db->state == DB_IS_CLOSED && db->use.owner == DB_FOR_REST)) {
             return true;
         }
     }
@@ -201,7 +201,7 @@ static bool needs_breath(const struct node *n)
         return true;
     }
     for (const struct db *db = n->dbs; db != NULL; db = db->next) {
-        if (db->state == DB_IS_CLOSED && db->pending_bytes > most) {
+        if (db->state == DB_IS_CLOSED && db->pending.bytes > most) {
             return true;
         }
     }
@@ -225,7 +225,7 @@ static void rest_all(struct node *n)
         return;
     }
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
-        if (lease_awaits_init(db) || (db_must_be_open(db) && !d->exits) || db->applied.txid < db->wanted_txid) {
+        if (lease_awaits_init(db) || (db_must_be_open(db) && !d->exits) || db->applied.txid < db->rest.wanted_txid) {
             db_wake(db); /* a first transaction waits for its page 1, a node for pages, or a reader */
         } else {
             db_rest(db);

@@ -102,7 +102,7 @@ static bool is_worth_waiting_for(const struct db *db)
 {
     switch (db->state) {
         case DB_IS_OPENING:
-            return db->fsm.txid > 0 && db->open_error[0] == '\0';
+            return db->fsm.txid > 0 && db->opening.error[0] == '\0';
         case DB_IS_SUSPECT:
             return db_has_met_corruption(db) || (db->fsm.txid > 0 && !db_awaits_choice(db));
         case DB_IS_DESYNCED:

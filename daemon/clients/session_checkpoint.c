@@ -53,14 +53,14 @@ static bool is_worth_retrying(const struct checkpoint_job *j)
 {
     struct db *db = j->db;
 
-    if (j->rc != FLO_OK || j->is_complete || (!j->is_hindered && db->n_readers == 0)) {
-        db->hindered_since = 0;
+    if (j->rc != FLO_OK || j->is_complete || (!j->is_hindered && db->use.n_readers == 0)) {
+        db->checkpoint.hindered_since = 0;
         return false;
     }
-    if (db->hindered_since == 0) {
-        db->hindered_since = session_now(j->s);
+    if (db->checkpoint.hindered_since == 0) {
+        db->checkpoint.hindered_since = session_now(j->s);
     }
-    return session_now(j->s) - db->hindered_since < OWN_READERS_MS;
+    return session_now(j->s) - db->checkpoint.hindered_since < OWN_READERS_MS;
 }
 
 static void checkpoint_end(struct checkpoint_job *job)
@@ -109,7 +109,7 @@ static void post(struct session *s, struct db *db)
                                  .db = db,
                                  .settled = db->wal_frames,
                                  .syncs = s->checkpoint == WIRE_CHECKPOINT_FULL,
-                                 .is_hindered = db->n_readers > 0};
+                                 .is_hindered = db->use.n_readers > 0};
     s->job_running = true;
     db_read_begin(db, DB_READER_CHECKPOINT);
     if (!j->is_hindered && !j->syncs && db_is_idle(db) && worker_idle(&db->worker) &&
@@ -138,11 +138,11 @@ void session_checkpoint_check(struct session *s)
         return;
     }
     db = n->closing ? NULL : db_find(n, s->op_db);
-    if (n->closing || (db != NULL && db->resting)) {
+    if (n->closing || (db != NULL && db->rest.is_due)) {
         answer(s, FLO_SHUTDOWN, "this node is draining");
     } else if (db == NULL) {
         answer(s, session_no_db(s), "");
-    } else if (db->state == DB_IS_DESYNCED || db->state == DB_IS_RESYNCING || db->displaced) {
+    } else if (db->state == DB_IS_DESYNCED || db->state == DB_IS_RESYNCING || db->files.displaced) {
         answer(s, FLO_DESYNCED, "this node's copy is being repaired");
     } else if (!may_begin(s, db)) {
         if (db->state != DB_IS_GOOD && session_now(s) >= s->op_deadline) {

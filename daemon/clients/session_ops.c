@@ -123,7 +123,7 @@ static void check_open(struct session *s, struct db *db)
  * So has an empty database, unless the reader would find a dropped one's files in its place. */
 static bool lacks_no_commit(const struct db *db)
 {
-    return db->seed != NULL || (db->fsm.txid == 0 && db_leaving(db->node, db->name) == NULL) ||
+    return db->adoption.seed != NULL || (db->fsm.txid == 0 && db_leaving(db->node, db->name) == NULL) ||
            (db->state != DB_IS_OPENING && position_equal(db->applied, db->fsm));
 }
 
@@ -141,7 +141,7 @@ static void check_wait(struct session *s, struct db *db)
     } else if (db != NULL && s->op_is_fresh && lacks_no_commit(db)) {
         op_end(s, FLO_OK, db->applied.txid, "");
     } else if (is_elsewhere && s->op_is_fresh && session_role(s, s->op_db) < ROLE_WRITE) {
-        db->wanted_txid = s->op_txid; /* this user cannot be a guest */
+        db->rest.wanted_txid = s->op_txid; /* this user cannot be a guest */
     } else if (is_elsewhere) {
         op_end(s, FLO_SHUTDOWN, 0,
                db->state == DB_IS_CLOSED ? "this node is draining" : "this node cannot open its files");
@@ -251,8 +251,8 @@ static const char *why_timed_out(const struct session *s, const struct db *db, w
         return "timed out: is there a majority of nodes?";
     }
     if (s->op == OP_WAIT && db != NULL) {
-        return db->state != DB_IS_GOOD || db->displaced ? db_why_busy(db, text)
-               : db->owner == DB_FOR_WRITER ? "a transaction on this node keeps it from applying later ones"
+        return db->state != DB_IS_GOOD || db->files.displaced ? db_why_busy(db, text)
+               : db->use.owner == DB_FOR_WRITER ? "a transaction on this node keeps it from applying later ones"
                                             : "this node's replica is still catching up";
     }
     return s->op == OP_APPLY ? "this node is behind Raft's log" : why_no_leader(s->owner->node, text);
@@ -262,7 +262,7 @@ static void open_timed_out(struct session *s, const struct db *db)
 {
     wire_str text = "";
 
-    if (db == NULL || db->state == DB_IS_SUSPECT || db->unfinished != NULL) {
+    if (db == NULL || db->state == DB_IS_SUSPECT || db->opening.unfinished != NULL) {
         (void)new_files_explain(s->owner->node->new_files, s->op_db, text, sizeof text);
         op_end(s, FLO_BUSY, 0, text);
     } else if (db->state == DB_IS_DESYNCED || db->state == DB_IS_RESYNCING) {

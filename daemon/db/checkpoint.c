@@ -161,9 +161,9 @@ static bool may_checkpoint(const struct db *db)
 
 static bool may_keep_blocks(const struct db *db)
 {
-    bool is_written = db->applied.txid != db->quiet_txid || now(db->node) - db->quiet_since < FOLD_MS;
+    bool is_written = db->applied.txid != db->checkpoint.quiet_txid || now(db->node) - db->checkpoint.quiet_since < FOLD_MS;
 
-    return is_written && !db->wal_is_purged && !db->node->upkeep->disk_low;
+    return is_written && !db->checkpoint.wal_is_purged && !db->node->upkeep->disk_low;
 }
 
 static bool must_free_blocks(const struct db *db)
@@ -218,10 +218,10 @@ static void checkpoint_result(struct db *db, int rc)
 {
     bool failing = rc != FLO_OK;
 
-    if (failing == db->checkpoint_failing) {
+    if (failing == db->checkpoint.is_failing) {
         return;
     }
-    db->checkpoint_failing = failing;
+    db->checkpoint.is_failing = failing;
     if (failing) {
         log_warn("checkpoint_failed", "db=%s reason=%s hint=%s", log_db(db->name),
                  log_quote(flo_strerror(rc)),
@@ -232,6 +232,14 @@ static void checkpoint_result(struct db *db, int rc)
     }
 }
 
+/* Readers are bounced only within one restart, which owns the replica, so no write can begin a WAL meanwhile. */
+static void enter(struct db *db, enum wal_restart restart)
+{
+    assert(restart != WAL_BOUNCES || (db->checkpoint.restart != WAL_BOUNCES && db->use.owner == DB_FOR_WAL_RESTART));
+    assert(db->checkpoint.restart != WAL_BOUNCES || db->use.owner == DB_NOBODY);
+    db->checkpoint.restart = restart;
+}
+
 /* Only readers of the WAL are in the way. Those that wait for the write lock are sent
  * away, and come back reading the database file alone; the others end. Until
  * then nothing is granted or applied here (the restart is the owner), for
@@ -239,7 +247,7 @@ static void checkpoint_result(struct db *db, int rc)
 static void insist(struct db *db, struct wal_job *j)
 {
     j->insist = true;
-    db->wal_bouncing = true;
+    enter(db, WAL_BOUNCES);
     db->node->hooks->db_send_back(db);
     worker_post(&db->worker, &j->job);
 }
@@ -257,8 +265,7 @@ static void restart_done(struct job *job)
         insist(db, j);
         return;
     }
-    db->wal_bouncing = false;
-    db->wal_is_due = j->urgent && j->unread;
+    enter(db, j->urgent && j->unread ? WAL_IS_DUE : WAL_STAYS);
     db->node->counters.checkpoints += j->complete ? 1 : 0;
     if (j->rc != FLO_BUSY) {
         checkpoint_result(db, j->rc);
@@ -295,9 +302,9 @@ static bool restart_post_as(struct db *db, bool is_purge)
     /* The snapshot's fsync may be running in the background: one of the two at
      * a time. */
     j->is_purge = is_purge;
-    j->urgent = (is_purge || db->wal_frames >= CHECKPOINT_FRAMES_URGENT) && db->n_readers == 0;
+    j->urgent = (is_purge || db->wal_frames >= CHECKPOINT_FRAMES_URGENT) && db->use.n_readers == 0;
     db->replica.reuses_wal = (j->urgent || db->replica.has_old_frames) && may_keep_blocks(db);
-    db->wal_is_full = false;
+    db->checkpoint.wal_is_full = false;
     worker_post(&db->worker, &j->job);
     return true;
 }
@@ -309,7 +316,7 @@ static bool restart_post(struct db *db)
 
 bool upkeep_restart_wal(struct db *db)
 {
-    return db->n_readers == 0 && restart_post_as(db, true);
+    return db->use.n_readers == 0 && restart_post_as(db, true);
 }
 
 /* An eighth of what the disk can spare, but from 4 to 64 MiB. */
@@ -322,11 +329,11 @@ static const char *describe_reader(const struct db *db, char text[STATUS_ERROR_B
 {
     char who[64] = "a process of another container, or with OFD locks,", line[HOLDER_NAME_BYTES], name[HOLDER_NAME_BYTES];
 
-    if (db->wal_reader.pid != 0) {
-        process_read(db->wal_reader.pid, "comm", line, sizeof line);
+    if (db->checkpoint.reader.pid != 0) {
+        process_read(db->checkpoint.reader.pid, "comm", line, sizeof line);
         line[strcspn(line, "\n")] = '\0';
         holder_set_name(name, line);
-        snprintf(who, sizeof who, "process %d (%s)", db->wal_reader.pid, name[0] != '\0' ? name : "?");
+        snprintf(who, sizeof who, "process %d (%s)", db->checkpoint.reader.pid, name[0] != '\0' ? name : "?");
     }
     snprintf(text, STATUS_ERROR_BYTES, "%s stays in a read transaction on %.300s, whose WAL has grown to %.0f MB", who,
              catalog_label(db->node->catalog, db->name), (double)db->wal_frames * db->page_size / 1e6);
@@ -336,7 +343,7 @@ static const char *describe_reader(const struct db *db, char text[STATUS_ERROR_B
 /* Short readers may be in the way of every checkpoint, but never with the same snapshot. */
 static void note_reader(struct db *db, struct wal_reader found)
 {
-    struct wal_reader *r = &db->wal_reader;
+    struct wal_reader *r = &db->checkpoint.reader;
     char text[STATUS_ERROR_BYTES];
 
     if (found.pid < 0 || found.pid != r->pid || found.frame != r->frame || r->since == 0) {
@@ -352,7 +359,7 @@ static void note_reader(struct db *db, struct wal_reader found)
 void upkeep_wal_status(const struct upkeep *u, struct node_status *s)
 {
     for (const struct db *db = u->node->dbs; db != nullptr; db = db->next) {
-        if (db->wal_reader.is_named && wal_is_large(db)) {
+        if (db->checkpoint.reader.is_named && wal_is_large(db)) {
             describe_reader(db, s->notices[NOTICE_WAL_HELD]);
         }
     }
@@ -374,7 +381,7 @@ static void checkpoint_done(struct job *job)
     bool try = j->complete || db->wal_frames >= CHECKPOINT_FRAMES_URGENT;
 
     if (j->complete) {
-        db->hindered_since = 0;
+        db->checkpoint.hindered_since = 0;
     }
     note_reader(db, j->reader);
     free(j);
@@ -389,7 +396,7 @@ static void checkpoint_done(struct job *job)
         checkpoint_result(db, FLO_OK);
     } else if (!(try || must_free_blocks(db)) || !restart_post(db)) {
         note_retry(db, try);
-        db->wal_is_full = try && db->wal_frames >= CHECKPOINT_FRAMES_URGENT;
+        db->checkpoint.wal_is_full = try && db->wal_frames >= CHECKPOINT_FRAMES_URGENT;
     }
 }
 
@@ -427,12 +434,12 @@ static bool write_again(struct db *db)
 bool upkeep_begins_wal(struct db *db)
 {
     struct upkeep_wal_note **link = note_find(db->node->upkeep, db->name);
-    bool is_due = db->wal_is_due;
+    bool is_due = db->checkpoint.restart == WAL_IS_DUE;
 
     if (is_due && *link != NULL) {
         note_remove(link);
     }
-    db->wal_is_due = false;
+    enter(db, WAL_STAYS);
     return is_due;
 }
 
@@ -459,11 +466,11 @@ static void write_out(struct db *db)
     struct upkeep_write_out *w = &db->node->upkeep->write_out;
     uint32_t steps = db->wal_frames / WRITE_OUT_FRAMES;
 
-    if (steps == db->wal_write_outs || w->end != 0 || !node_runs(db)) {
+    if (steps == db->checkpoint.write_outs || w->end != 0 || !node_runs(db)) {
         return;
     }
-    db->wal_write_outs = steps;
-    if (steps == 0 || db->checkpointing) {
+    db->checkpoint.write_outs = steps;
+    if (steps == 0 || db->use.checkpointing) {
         return;
     }
     w->end = (uint64_t)wal_frame_offset(db->wal_frames + 1, db->page_size);
@@ -492,7 +499,7 @@ static void checkpoint_if_due(struct db *db)
 
 void upkeep_wal(struct db *db)
 {
-    db->wal_is_full &= db->wal_frames >= CHECKPOINT_FRAMES_URGENT;
+    db->checkpoint.wal_is_full &= db->wal_frames >= CHECKPOINT_FRAMES_URGENT;
     checkpoint_if_due(db);
     write_out(db);
 }
@@ -511,11 +518,11 @@ static bool is_quiet(struct db *db)
 {
     uint64_t at = now(db->node);
 
-    if (db->applied.txid != db->quiet_txid || !db_is_idle(db) || db->pending_head != NULL) {
-        db->quiet_txid = db->applied.txid;
-        db->quiet_since = at;
+    if (db->applied.txid != db->checkpoint.quiet_txid || !db_is_idle(db) || db->pending.head != NULL) {
+        db->checkpoint.quiet_txid = db->applied.txid;
+        db->checkpoint.quiet_since = at;
     }
-    return at - db->quiet_since >= FOLD_MS;
+    return at - db->checkpoint.quiet_since >= FOLD_MS;
 }
 
 static void fold(struct db *db)

@@ -90,7 +90,7 @@ void db_tell(struct db *db)
 /* Waking up is no news to anybody. */
 void db_set_state(struct db *db, enum db_state state)
 {
-    bool is_news = !db->is_routine || state != DB_IS_GOOD, was_open = db->state != DB_IS_OPENING;
+    bool is_news = !db->sleep.is_routine || state != DB_IS_GOOD, was_open = db->state != DB_IS_OPENING;
 
     if (db->state == state || db->state == DB_IS_DROPPED) {
         return;
@@ -99,7 +99,7 @@ void db_set_state(struct db *db, enum db_state state)
         scrub_forget(&db->scrub); /* merely reopening the files repairs no page */
     }
     if (state == DB_IS_GOOD && db->state == DB_IS_OPENING) { /* a grant may take it ahead of the log at once */
-        db->proven |= db->node->replayed && db->applied.txid <= db->fsm.txid;
+        db->entry.proven |= db->node->replayed && db->applied.txid <= db->fsm.txid;
     }
     db_enter(db, state);
     if (is_news) {
@@ -108,11 +108,11 @@ void db_set_state(struct db *db, enum db_state state)
     if (was_open) {
         db_mark_damage(db);
     }
-    db->is_intact &= state == DB_IS_DESYNCED;
-    db->is_routine = false;
+    db->lack.is_intact &= state == DB_IS_DESYNCED;
+    db->sleep.is_routine = false;
     catalog_set_files(db->node->catalog, db->row, ROW_GOOD); /* the state tells the rest */
     db_seed_end(db);
-    log_event(is_news || !db->has_slept ? LOG_INFO : LOG_DEBUG, "replica_state",
+    log_event(is_news || !db->sleep.has_slept ? LOG_INFO : LOG_DEBUG, "replica_state",
               "db=%s state=%s txid=%llu why=%s", log_db(db->name), log_quote(judge_replica(db_own_facts(db)).state),
               (unsigned long long)db->applied.txid,
               log_quote(state == DB_IS_DESYNCED ? db->why : ""));
@@ -129,12 +129,12 @@ static void desync(struct db *db, const char *why, bool is_intact)
         return;
     }
     snprintf(db->why, sizeof db->why, "%s", why);
-    db->is_intact = is_intact;
+    db->lack.is_intact = is_intact;
     if (!is_intact) {
         db_pending_drop(db);
     }
-    db->keeps_log |= is_intact;
-    db->applied_open = false;
+    db->lack.keeps_log |= is_intact;
+    db->pending.applied_open = false;
     db_lack(db);
     db_set_state(db, DB_IS_DESYNCED);
     if (db_is_only_copy(db) && db_loss(db) == DB_NOT_LOST && !db_is_old_backup(db)) {
@@ -152,7 +152,7 @@ void db_desync(struct db *db, const char *why)
 
 void db_order_resync(struct db *db, const char *why)
 {
-    desync(db, why, db->state == DB_IS_GOOD || db->is_intact);
+    desync(db, why, db->state == DB_IS_GOOD || db->lack.is_intact);
 }
 
 const char *db_why_locked(const struct db *db, wire_str text)
@@ -177,13 +177,13 @@ const char *db_why_busy(const struct db *db, wire_str text)
     if (facts.elsewhere >= ELSEWHERE_MISSING) {
         return judge_replica(facts).remedy;
     }
-    if (db->seed != NULL || db_is_coming(db)) {
+    if (db->adoption.seed != NULL || db_is_coming(db)) {
         return "the database is being adopted: its pages are on their way to all nodes";
     }
     if (db_is_waking(db)) {
         return "this node has not opened the database yet";
     }
-    if (db->state == DB_IS_GOOD && !db->displaced && !db->scrub.unrepaired) {
+    if (db->state == DB_IS_GOOD && !db->files.displaced && !db->scrub.unrepaired) {
         return db_why_locked(db, text);
     }
     snprintf(text, sizeof(wire_str), "this node's replica is being repaired%s%s",
@@ -200,8 +200,8 @@ static bool is_being_overwritten(const struct db *db)
 {
     int64_t ago_ms = wall_ms() - db->modified_ms;
 
-    return db->guard.stamp != 0 && ago_ms >= 0 && ago_ms < NEWFILE_QUIET_MS &&
-           db->guard.stamp != replica_files_stamp(db->node->settings.dir, db->name);
+    return db->sleep.guard.stamp != 0 && ago_ms >= 0 && ago_ms < NEWFILE_QUIET_MS &&
+           db->sleep.guard.stamp != replica_files_stamp(db->node->settings.dir, db->name);
 }
 
 /* While somebody copies a file of that name here, it is not opened. */
@@ -249,12 +249,12 @@ static void renew_if_misread(struct db *db)
 
 static void opened(struct db *db)
 {
-    db->proven = db->is_wanted = false;
-    db->is_denied = false;
-    db->reached = (struct db_reached){0};
-    db->strayed = db->node->replayed && db_has_strayed(db);
+    db->entry.proven = db->opening.is_wanted = false;
+    db->files.is_denied = false;
+    db->entry.reached = (struct db_reached){0};
+    db->entry.strayed = db->node->replayed && db_has_strayed(db);
     db_refresh(db);
-    db->pending_txid = db->applied.txid;
+    db->pending.txid = db->applied.txid;
     if (db->replica.errmsg[0] != '\0') {
         log_warn("replica_opened", "db=%s text=%s hint=%s", log_db(db->name),
                  log_quote(db->replica.errmsg),
@@ -276,7 +276,7 @@ static void opened(struct db *db)
             db_desync(db, "unreadable");
             break;
     }
-    db->keeps_files = db->scrub.found.is_inherited = db->replica.was_damaged;
+    db->removal.keeps_files = db->scrub.found.is_inherited = db->replica.was_damaged;
     db_mark_damage(db);
     if (db->state == DB_IS_SUSPECT && db->fsm.txid > 0 &&
         db->applied.checksum == db->fsm.checksum) {
@@ -302,17 +302,17 @@ static void open_done(struct job *job)
     int rc = j->rc;
 
     perms_step_end(j->perms);
-    db->unfinished = j->unfinished;
-    db->was_removed |= j->is_gone;
-    db->has_later_files = rc == FLO_EXISTS && !j->repeats;
-    snprintf(db->open_error, sizeof db->open_error, "%s",
+    db->opening.unfinished = j->unfinished;
+    db->files.was_removed |= j->is_gone;
+    db->opening.has_later_files = rc == FLO_EXISTS && !j->repeats;
+    snprintf(db->opening.error, sizeof db->opening.error, "%s",
              rc == FLO_OK || rc == FLO_BUSY || rc == FLO_EXISTS ? "" : db->replica.errmsg);
-    db_done(db, db->owner == DB_FOR_REOPEN ? DB_FOR_REOPEN : DB_FOR_OPEN);
+    db_done(db, db->use.owner == DB_FOR_REOPEN ? DB_FOR_REOPEN : DB_FOR_OPEN);
     if (!db->node->closing) { /* else raft's log may be gone */
         db_held_synced(db, j->identity);
     }
     free(j);
-    if (db->dropped || db->node->closing) {
+    if (db_is_dropped(db) || db->node->closing) {
         return;
     }
     if (rc == FLO_OK) {
@@ -326,7 +326,7 @@ static void open_done(struct job *job)
     if (db->why[0] == '\0') {
         log_warn("replica_open_failed", "db=%s reason=%s text=%s hint=%s",
                  log_db(db->name), log_quote(flo_strerror(rc)),
-                 log_quote(db->unfinished != NULL ? db->unfinished
+                 log_quote(db->opening.unfinished != NULL ? db->opening.unfinished
                                                   : db->replica.errmsg),
                  log_quote(rc == FLO_BUSY ? "trying again; a program may hold a lock on it"
                                           : "trying again"));
@@ -376,7 +376,7 @@ static struct db_job *open_job(struct db *db, void (*run)(struct job *))
     j->replayed = db->node->replayed;
     j->repeats = db_repeats_log(db) && !is_needed_now(db);
     j->had_files = db_had_files(db);
-    j->is_wanted = db->is_wanted;
+    j->is_wanted = db->opening.is_wanted;
     j->is_unwritten = j->replayed && db->fsm.txid == 0;
     j->has_source = !db_lacks_content(db) && !db_is_only_copy(db);
     j->strayed = db_has_strayed(db);
@@ -390,23 +390,23 @@ static bool take_room(struct db *db)
     struct catalog *c = db->node->catalog;
     bool fits = c->room == 0 || c->n_open < c->room;
 
-    if (db->has_room) {
+    if (db->sleep.has_room) {
         return true;
     }
-    if (db->is_awaited || !db->is_routine) {
+    if (db->sleep.is_awaited || !db->sleep.is_routine) {
         fits = fits || !descriptors_are_short() || !dbs_can_make_room(db->node);
     } else {
         fits = fits && (c->room == 0 || c->n_begun++ < OPENS_PER_TICK);
     }
-    db->has_room = fits;
+    db->sleep.has_room = fits;
     c->n_open += fits;
     return fits;
 }
 
 static void leave_room(struct db *db)
 {
-    db->node->catalog->n_open -= db->has_room;
-    db->has_room = false;
+    db->node->catalog->n_open -= db->sleep.has_room;
+    db->sleep.has_room = false;
 }
 
 void db_open(struct db *db)
@@ -445,7 +445,7 @@ int db_new(struct node *n, const char *name, struct db **out)
     db->node = n;
     snprintf(db->name, sizeof db->name, "%s", name);
     db->state = DB_IS_OPENING;
-    db->used_at = now(db);
+    db->sleep.used_at = now(db);
     db->worker.data = db;
     n->hooks->db_opened(db);
     db->next = n->dbs;
@@ -485,16 +485,16 @@ void db_rest(struct db *db)
 {
     bool rests = db->state == DB_IS_GOOD || db->state == DB_IS_CLOSED;
 
-    if (rests && !db->resting) {
-        db->rest_at = now(db);
+    if (rests && !db->rest.is_due) {
+        db->rest.since = now(db);
     }
-    db->resting = rests; /* what is not good has its jobs to be done first */
-    if (rests && db->applied_open && now(db) - db->rest_at < REST_OPEN_MS) {
+    db->rest.is_due = rests; /* what is not good has its jobs to be done first */
+    if (rests && db->pending.applied_open && now(db) - db->rest.since < REST_OPEN_MS) {
         db_pump(db); /* closing would forget what it has of a transaction */
         return;
     }
     if (db_claim(db, DB_FOR_REST)) {
-        db->applied_open = false;
+        db->pending.applied_open = false;
         db_set_state(db, DB_IS_CLOSED); /* nobody posts another job from here */
         worker_post(&db->worker, &db_job_new(db, rest_run, rest_done)->job);
     }
@@ -502,13 +502,13 @@ void db_rest(struct db *db)
 
 void db_wake(struct db *db)
 {
-    if (db->state == DB_IS_CLOSED && db->owner == DB_NOBODY) {
+    if (db->state == DB_IS_CLOSED && db->use.owner == DB_NOBODY) {
         db->why[0] = '\0';
         db_set_state(db, DB_IS_OPENING);
         db_open(db);
     }
-    if (db->state != DB_IS_CLOSED && db->resting) {
-        db->resting = false;
+    if (db->state != DB_IS_CLOSED && db->rest.is_due) {
+        db->rest.is_due = false;
         db_pump(db);
     }
 }
@@ -519,11 +519,11 @@ static void close_run(struct job *job)
 {
     struct db_job *j = (struct db_job *)job;
 
-    if (!j->db->dropped) {
+    if (!db_is_dropped(j->db)) {
         db_save_files(j->db);
     }
     replica_close(&j->db->replica);
-    replica_guard_release(&j->db->guard);
+    replica_guard_release(&j->db->sleep.guard);
 }
 
 static void leave_catalog(struct db *db)
@@ -567,7 +567,7 @@ static void close_done(struct job *job)
 
 static void close_when_unused(struct db *db)
 {
-    if ((!db->leaving || db->node->closing) && db_claim(db, DB_FOR_END)) {
+    if ((!db_is_leaving(db) || db->node->closing) && db_claim(db, DB_FOR_END)) {
         worker_post(&db->worker, &db_job_new(db, close_run, close_done)->job);
     }
 }
@@ -590,15 +590,15 @@ void db_drop(struct db *db)
     bool open = db->state == DB_IS_GOOD;
 
     db_mark_damage(db);
-    db->dropped = true;
+    removal_enter(&db->removal, REMOVAL_OVER);
     db_note_dropped_origins(db);
     leave_catalog(db);
     if (db->state != DB_IS_DROPPED) {
-        db->keeps_files |= db_has_met_corruption(db); /* also of files that are closed */
+        db->removal.keeps_files |= db_has_met_corruption(db); /* also of files that are closed */
         shut(db);
         db->retry_at = 0;
-        db->leaving = true;
-        db_remove_files(db, open && !db->keeps_files);
+        removal_enter(&db->removal, REMOVAL_WAITS);
+        db_remove_files(db, open && !db->removal.keeps_files);
     }
     close_when_unused(db);
 }
@@ -607,7 +607,7 @@ void db_close(struct db *db)
 {
     if (db->state != DB_IS_DROPPED) {
         shut(db);
-    } else if (db->leaving && !db->node->closing) {
+    } else if (db_is_leaving(db) && !db->node->closing) {
         db_remove_files(db, false);
     }
     close_when_unused(db);
@@ -619,7 +619,7 @@ void db_retry(struct db *db)
 {
     if (db->state == DB_IS_SUSPECT && db->node->replayed) {
         db_replayed(db);
-    } else if (db->is_intact && db_may_claim(db, DB_FOR_RESYNC) && !resync_has_source(db)) {
+    } else if (db->lack.is_intact && db_may_claim(db, DB_FOR_RESYNC) && !resync_has_source(db)) {
         db_set_state(db, DB_IS_GOOD);
         db_pending_refill(db);
         db_moved(db);
@@ -632,10 +632,10 @@ void db_retry(struct db *db)
     db_mark_damage(db);
     db_report_missing(db);
     db_look_for_files(db);
-    if (db->retry_at == 0 && db_is_idle(db) && !db->overwritten) {
+    if (db->retry_at == 0 && db_is_idle(db) && !db->files.overwritten) {
         db_pump(db); /* the leader sends records ahead of a lock grant, which may never come */
     }
-    if (db->retry_at == 0 || now(db) < db->retry_at || db->overwritten) {
+    if (db->retry_at == 0 || now(db) < db->retry_at || db->files.overwritten) {
         return;
     }
     db->retry_at = 0;
@@ -651,8 +651,8 @@ void db_restored(struct db *db, struct position p, uint32_t n_pages,
 {
     db->fsm = p;
     db->fsm_index = 0;
-    db->reached = (struct db_reached){0};
-    db->unsynced = true;
+    db->entry.reached = (struct db_reached){0};
+    db->sleep.unsynced = true;
     db->fsm_open = false;
     db->fsm_pages = n_pages;
     if (page_size != 0) {
@@ -668,7 +668,7 @@ void db_restored(struct db *db, struct position p, uint32_t n_pages,
 /* Is the replica behind the log, with nothing on its way that would bring it there? */
 static bool is_left_behind(const struct db *db)
 {
-    return db_is_idle(db) && db->pending_head == NULL && db->applied.txid < db->fsm.txid;
+    return db_is_idle(db) && db->pending.head == NULL && db->applied.txid < db->fsm.txid;
 }
 
 void db_replayed(struct db *db)
@@ -677,11 +677,11 @@ void db_replayed(struct db *db)
     if (db->state == DB_IS_OPENING && db->retry_at != 0) {
         db->retry_at = now(db);
     }
-    db->strayed |= db->state == DB_IS_GOOD && db_has_strayed(db);
+    db->entry.strayed |= db->state == DB_IS_GOOD && db_has_strayed(db);
     if (db_may_claim(db, DB_FOR_IDENTIFY)) {
         if (db->applied.checksum == db->fsm.checksum) {
             db_identify(db, db->fsm.txid);
-        } else if (db->pending_head == NULL && !db_reset_log(db) && !db_seed(db)) {
+        } else if (db->pending.head == NULL && !db_reset_log(db) && !db_seed(db)) {
             db_undecided(db);
         }
     } else if (!db_reset_log(db) && is_left_behind(db)) {
@@ -692,10 +692,10 @@ void db_replayed(struct db *db)
 /* A resync may have brought the replica back to an earlier transaction. */
 static void count_pending(struct db *db)
 {
-    db->pending_txid = db->applied.txid;
-    for (const struct db_record *r = db->pending_head; r != NULL; r = r->next) {
-        if (r->last && r->txid > db->pending_txid) {
-            db->pending_txid = r->txid;
+    db->pending.txid = db->applied.txid;
+    for (const struct db_record *r = db->pending.head; r != NULL; r = r->next) {
+        if (r->last && r->txid > db->pending.txid) {
+            db->pending.txid = r->txid;
         }
     }
 }
@@ -708,13 +708,13 @@ void db_moved(struct db *db)
         db->replica.has_lost_commits = false;
         new_files_see_kept(db->node->new_files, db->replica.kept);
     }
-    db->strayed = false;
-    db->unsynced = true;
+    db->entry.strayed = false;
+    db->sleep.unsynced = true;
     db_refresh(db);
     if (db->state == DB_IS_DROPPED) {
         return;
     }
-    if (db->state != DB_IS_DESYNCED && !(db->overwritten && db->state == DB_IS_OPENING) &&
+    if (db->state != DB_IS_DESYNCED && !(db->files.overwritten && db->state == DB_IS_OPENING) &&
         (db->replica.state == REPLICA_GOOD ||
          db->replica.state == REPLICA_PRISTINE)) {
         db->why[0] = '\0';

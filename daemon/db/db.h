@@ -27,21 +27,27 @@
 #include "lib/format/entry.h"
 #include "lib/format/posfile.h"
 #include "lib/replica/replica.h"
-#include "daemon/base/holder.h"
 #include "daemon/base/node.h"
 #include "daemon/base/worker.h"
 #include "daemon/db/catalog.h"
+#include "daemon/db/db_apply.h"
+#include "daemon/db/db_entry.h"
 #include "daemon/db/db_owner.h"
+#include "daemon/db/db_sleep.h"
+#include "daemon/db/files/db_perms.h"
+#include "daemon/db/files/db_remove.h"
+#include "daemon/db/files/seed.h"
+#include "daemon/db/leading.h"
 #include "daemon/db/lockq.h"
+#include "daemon/db/log/db_lack.h"
+#include "daemon/db/repair/db_copies.h"
+#include "daemon/db/repair/db_files.h"
+#include "daemon/db/repair/resync.h"
 #include "daemon/db/repair/scrub.h"
+#include "daemon/db/schema_check.h"
 #include "daemon/db/traffic.h"
-#include "daemon/members/peers.h"
+#include "daemon/db/upkeep.h"
 
-/* Recent records that are kept for whoever asks for the lock: of one database,
- * and of all of a node together. */
-#define DB_RING_MAX 4096
-#define DB_RING_BYTES (16u << 20)
-#define DB_RING_BYTES_ALL (64u << 20)
 /* A view keeps the WAL from being started over, however long it gets. */
 #define VIEW_WAL_MAX (1u << 30) /* bytes: a minute of writing at full speed */
 #define VIEW_RATE_MIN (256u << 10) /* bytes of pages per second: 1 GiB takes an hour */
@@ -49,27 +55,11 @@
 
 struct node;
 struct lease;
-struct resync;
-struct db_seed;
 
 /* Why it is DESYNCED. */
 #define DB_COMPACTED "log compacted"
 #define DB_NO_PARCEL "missed a large transaction"
 #define DB_AHEAD "ahead of the log"
-
-/* A committed record waiting for the replica, or kept for others. */
-struct db_record
-{
-    struct db_record *next;
-    struct db_record *prev; /* in the ring */
-    size_t n;
-    unsigned refs; /* pending list, ring, running job */
-    uint64_t txid;
-    uint64_t before, after;
-    bool first, last; /* fragment */
-    uint64_t parcel;  /* the commit id, if its pages are in one */
-    uint8_t bytes[];
-};
 
 /* Called when the replica may have moved, or its state changed. */
 struct db_waiter
@@ -80,22 +70,25 @@ struct db_waiter
     void (*cb)(struct db_waiter *w);
 };
 
-/* A transaction that raft's log has, to be noted once the replica has it. */
-struct db_reached
+/* Why it is still OPENING. */
+struct db_opening
 {
-    uint64_t txid, index; /* index 0: of a snapshot */
-    bool waits;
+    char error[256];        /* why the last attempt failed; "" if the files were only busy */
+    const char *unfinished; /* why the file that is there is waited for */
+    bool is_wanted;         /* a client waits for that file */
+    bool has_later_files;   /* the files belong to a later database of this name */
 };
 
-/* The process that the last checkpoint of a large WAL found in its way; checkpoint.c. */
-struct wal_reader
+/* See db_rest. */
+struct db_rest
 {
-    int pid; /* as replica_oldest_reader gives them */
-    uint32_t frame;
-    uint64_t since; /* uv_now() */
-    bool is_named;  /* it has stayed for long, and was logged */
+    bool is_due;          /* to be CLOSED: nothing more is begun */
+    uint64_t since;       /* uv_now() */
+    uint64_t wanted_txid; /* a reader waits for it, so a drained node opens the replica */
 };
 
+/* The plain fields are those of db.c, db_row.c and db_apply.c. Each struct belongs to the part whose header
+ * declares it. */
 struct db
 {
     struct node *node;
@@ -113,127 +106,42 @@ struct db
     uint32_t fsm_pages, page_size;
     bool fsm_open; /* the last record was not its transaction's last */
     uint64_t fsm_open_term; /* raft's term when it was applied */
-    struct outcomes outcomes;
 
     /* the replica */
     enum db_state state; /* db_enter alone changes it */
-    struct progress progress;
     char why[96]; /* of DESYNCED: "diverged", "log compacted", … */
+    struct position applied; /* the loop's copy of replica.position */
+    uint32_t n_pages, wal_frames;
+    uint64_t inode;       /* the loop's copy of replica_inode() */
+    int64_t modified_ms; /* UTC: when the files were written, before this node did */
+    uint64_t retry_at; /* disk full, or files locked: apply again then; 0: not */
+    struct db_waiter *waiters;
+    struct db_opening opening;
+    struct db_rest rest;
+
     struct replica replica;
     struct worker worker;
-    enum db_owner owner; /* db_owner.c alone changes these three */
-    unsigned n_readers;
-    bool checkpointing; /* one of the readers is DB_READER_CHECKPOINT */
-    struct position applied; /* the loop's copy of replica.position */
-    struct db_reached reached;
-    uint32_t n_pages, wal_frames;
-    struct db_record *pending_head, *pending_tail;
-    size_t pending_bytes;
-    uint64_t pending_txid; /* newest complete transaction in pending or applied */
-    uint64_t n_applies;    /* jobs that have applied their records */
-    bool applied_open; /* the last record applied was not its transaction's */
-    bool resting;      /* to be CLOSED: nothing more is begun */
-    uint64_t wanted_txid; /* a reader waits for it, so a drained node opens the replica */
-    uint64_t rest_at;  /* uv_now() since when */
-    struct lease *lease; /* daemon/writers/; NULL: no client has written yet */
-    struct resync *resync; /* target side, while RESYNCING */
-    bool checkpoint_failing; /* logged */
-    struct wal_reader wal_reader;
-    bool wal_bouncing; /* checkpoint.c: readers are asked to leave the WAL */
-    bool wal_is_due;   /* the same: the next write is to begin a new one */
-    bool wal_is_full;  /* the same: writers are to give the replica back for that */
-    bool wal_is_purged; /* the same: a purge waits, so no old frame may stay in its file */
-    uint32_t wal_write_outs; /* the same: so many steps of it were given to the disk */
-    uint64_t quiet_txid, quiet_since; /* the same: nothing was written; uv_now() */
-    uint64_t hindered_since; /* uv_now(): the daemon is in the way of clients' checkpoints; or 0 */
-    uint64_t retry_at; /* disk full, or files locked: apply again then; 0: not */
-    bool strayed; /* db_has_strayed was true, or the log has contradicted the replica since */
-    bool proven; /* since it is open, the cluster was seen to have what it has */
-    uint64_t ahead_txid, ahead_since; /* of the log; uv_now() */
-    bool disk_full;
-    uint64_t resync_after; /* uv_now(): not before */
-    unsigned resync_failures; /* since the last that succeeded */
-    uint32_t served_to;       /* source side: the last target, how often in a row, until when */
-    unsigned served;
-    uint64_t served_at;
-    char open_error[256];   /* OPENING: why the last attempt failed; "" if the files were only busy */
-    const char *unfinished; /* OPENING: why the file that is there is waited for */
-    struct db_seed *seed; /* seed.c: under way */
-    bool is_wanted;       /* db_new_file.c: a client waits for the file that is there */
-    uint32_t sent_page_size; /* seed.c: of parts sent before the file was overwritten; or 0 */
-    uint64_t inode;       /* the loop's copy of replica_inode() */
-    uint64_t part_at; /* uv_now() when the log had a part of what another node
-                         brings, which is not the last; 0: it had not */
-    uint64_t adopt_until; /* uv_now(): by then it is to be, as ordered; 0: no order */
-    char copies[160];     /* of SUSPECT, undecided: what the members have, or "" */
-    uint64_t copies_since; /* uv_now() since when */
-    bool copies_told;      /* it is in this node's log */
-    int64_t modified_ms; /* UTC: when the files were written, before this node did */
+    struct progress progress;
+    struct db_use use;
+    struct db_pending pending;
+    struct db_ring ring;
+    struct outcomes outcomes;
+    struct db_entry entry;
+    struct db_checkpoint checkpoint;
+    struct db_sleep sleep;
+    struct db_schema_check schema_check;
+    struct db_lack lack;
+    struct db_undecided undecided;
+    struct db_resync resync;
     struct scrub_db scrub;
-    uint64_t schema_check_at; /* uv_now(); UINT64_MAX while one is queued */
-    uint64_t look_at; /* db_restore.c: for the files, or again after a failure */
-    bool looking;
-    bool displaced; /* somebody removed them; nothing is applied */
-    bool is_denied; /* replica_is_denied() */
-    bool was_removed; /* db_missing.c: while they were closed; not reported yet */
-    bool said_lost;
-    bool restore_failing; /* logged */
-    bool overwritten; /* db_overwritten.c: OPENING, but the replica is still open */
-    uint64_t writing, written_at; /* the same: replica_writing(), and uv_now() since when */
-    bool copied; /* the same: what is in the files now is to be set aside */
-
-    /* db_perms.c */
-    uint64_t perms_version; /* the registry's, when it was last looked at */
-    struct pos_perms perms_asked;
-    unsigned n_perms_steps;
-    bool perms_are_proposed;
-
-    /* db_lack.h */
-    bool is_intact; /* it is resynced only by order, so it keeps what is pending */
-    bool keeps_log; /* it lacks pages only in memory: the log on the disk has them */
-    bool has_later_files; /* OPENING: the files belong to a later database of this name */
-    struct log_place waived; /* the leader of that term needs no pages of it up to that index */
-    struct log_place drop;   /* the DROP that this node has proposed as leader */
-    uint64_t sync_at, lost_since, needed_until, unopened_since; /* uv_now() */
-    uint64_t held_txid;    /* OPENING: a client has the files, and they are on the disk up to there */
-    uint64_t blocks_since; /* see db_blocks_commits; 0: it does not */
-    bool is_unopenable; /* db_cannot_open has lasted */
-
-    /* db_sleep.c */
-    struct replica_guard guard; /* until the replica is open; the worker's while a job runs */
-    uint64_t used_at; /* uv_now() */
-    uint32_t heat;    /* its transactions, the older ones counting less */
-    bool is_used;     /* by more than the sweep */
-    bool is_awaited;  /* a client has asked for it */
-    bool is_routine;  /* OPENING only because it was asleep, or is new */
-    bool has_slept;
-    bool was_in_use;  /* when the node last ended: the log has woken it at the start */
-    bool has_room;    /* it counts among the catalog's n_open */
-    bool unsynced;    /* the replica has changed since it woke */
-
-    /* the leader's part */
+    struct db_files files;
+    struct db_adoption adoption;
+    struct db_perms perms;
+    struct db_removal removal;
     struct traffic traffic;
-    uint64_t successor_txid; /* of the replica that was last granted the lock early */
     struct lockq lockq;
-    struct peer_request probe; /* is the lock's holder writing? */
-    uint64_t probed_at;
-    struct holder holder; /* at the leader: the last answer, */
-    uint64_t holder_grant; /* and the grant that it was about */
-    struct holder_line holder_line;
-    struct proposed *proposed; /* leader.c: the proposal under way */
-    struct db_record *ring_head, *ring_tail; /* recent records, for grants */
-    size_t ring_bytes;
-    unsigned ring_n;
-
-    struct db_waiter *waiters;
-    bool dropped;
-    bool leaving;    /* db_remove.c: dropped, and its files are still there */
-    bool keeps_files; /* they may be the last copy, and are marked so (db_damage.h) */
-    bool removing;   /* a job is removing them */
-    bool unknown;    /* to the cluster: there are only its files */
-    bool keeps_content; /* the same: SQLite's own files stay */
-    bool spares_copies; /* the DROP is replayed after a restart, so it leaves copied files alone */
-    bool has_leftovers; /* such files were found, and are cleared away once the DROP is done */
+    struct db_leading leading;
+    struct lease *lease; /* daemon/writers/; NULL: no client has written yet */
 };
 
 /* Find it for somebody who is about to use it, or NULL. One that is asleep is woken: it is OPENING
@@ -251,18 +159,29 @@ static inline void db_enter(struct db *db, enum db_state state)
     db->progress = (struct progress){0};
 }
 
+static inline bool db_is_dropped(const struct db *db)
+{
+    return db->removal.stage != REMOVAL_NONE;
+}
+
+/* The same, and its files are still there. */
+static inline bool db_is_leaving(const struct db *db)
+{
+    return db->removal.stage == REMOVAL_WAITS || db->removal.stage == REMOVAL_RUNS;
+}
+
 /* It is in use. */
 static inline void db_touch(struct db *db)
 {
-    db->used_at = uv_now(db->node->loop);
-    db->is_used = true;
+    db->sleep.used_at = uv_now(db->node->loop);
+    db->sleep.is_used = true;
 }
 
 /* Its files are about to be opened, and nothing is known to be wrong with them. */
 static inline bool db_is_waking(const struct db *db)
 {
-    return db->state == DB_IS_OPENING && db->is_routine && db->why[0] == '\0' &&
-           db->unfinished == NULL;
+    return db->state == DB_IS_OPENING && db->sleep.is_routine && db->why[0] == '\0' &&
+           db->opening.unfinished == NULL;
 }
 
 /* The same, and nothing is known to be right, either. */
@@ -273,13 +192,14 @@ static inline bool db_is_unchecked(const struct db *db)
 
 static inline bool db_cannot_open(const struct db *db)
 {
-    return db->state == DB_IS_OPENING && (db->open_error[0] != '\0' || db->unfinished != NULL || db->overwritten);
+    return db->state == DB_IS_OPENING &&
+           (db->opening.error[0] != '\0' || db->opening.unfinished != NULL || db->files.overwritten);
 }
 
 /* Has the log since it woke nothing for it? Then a snapshot takes nothing from it. */
 static inline bool db_needs_no_log(const struct db *db)
 {
-    return db->fsm_index == 0 && (db->has_slept || db->is_routine);
+    return db->fsm_index == 0 && (db->sleep.has_slept || db->sleep.is_routine);
 }
 
 static inline struct life db_life(const struct db *db)

@@ -31,14 +31,14 @@ void db_check_ahead(struct db *db)
         return;
     }
     if (!db_is_idle(db) || db->applied.txid <= db->fsm.txid ||
-        db->applied.txid != db->ahead_txid) {
-        db->proven |= n->replayed && db->applied.txid <= db->fsm.txid;
-        db->ahead_txid = db->applied.txid;
-        db->ahead_since = now;
-    } else if (leader_has_it(db, db->ahead_since + AHEAD_MS)) {
-        db->proven = true;
-    } else if (n->view.ready && now > db->ahead_since + AHEAD_MS &&
-               read_index_after(n->read_index, db->ahead_since, &committed) &&
+        db->applied.txid != db->entry.ahead_txid) {
+        db->entry.proven |= n->replayed && db->applied.txid <= db->fsm.txid;
+        db->entry.ahead_txid = db->applied.txid;
+        db->entry.ahead_since = now;
+    } else if (leader_has_it(db, db->entry.ahead_since + AHEAD_MS)) {
+        db->entry.proven = true;
+    } else if (n->view.ready && now > db->entry.ahead_since + AHEAD_MS &&
+               read_index_after(n->read_index, db->entry.ahead_since, &committed) &&
                raft_last_applied(&n->raft) >= committed) {
         db_desync(db, DB_AHEAD);
     }

@@ -67,10 +67,10 @@ void db_records_free(struct db_record *list)
 
 void db_pending_drop(struct db *db)
 {
-    db_records_free(db->pending_head);
-    db->pending_head = db->pending_tail = NULL;
-    db->pending_bytes = 0;
-    db->pending_txid = db->applied.txid;
+    db_records_free(db->pending.head);
+    db->pending.head = db->pending.tail = NULL;
+    db->pending.bytes = 0;
+    db->pending.txid = db->applied.txid;
 }
 
 /* ---- The ring ----------------------------------------------------------------- */
@@ -83,23 +83,23 @@ static size_t ring_cost(const struct db_record *r)
 /* The oldest record goes. */
 static void ring_shift(struct db *db)
 {
-    struct db_record *old = db->ring_head;
+    struct db_record *old = db->ring.head;
 
-    db->ring_head = old->next;
-    if (db->ring_head != NULL) {
-        db->ring_head->prev = NULL;
+    db->ring.head = old->next;
+    if (db->ring.head != NULL) {
+        db->ring.head->prev = NULL;
     } else {
-        db->ring_tail = NULL;
+        db->ring.tail = NULL;
     }
-    db->ring_bytes -= ring_cost(old);
+    db->ring.bytes -= ring_cost(old);
     db->node->ring_bytes -= ring_cost(old);
-    db->ring_n--;
+    db->ring.n--;
     free(old);
 }
 
 void db_ring_drop(struct db *db)
 {
-    while (db->ring_head != NULL) {
+    while (db->ring.head != NULL) {
         ring_shift(db);
     }
 }
@@ -111,7 +111,7 @@ static void ring_share(struct node *n)
     while (n->ring_bytes > DB_RING_BYTES_ALL) {
         struct db *most = n->dbs;
         for (struct db *db = most->next; db != NULL; db = db->next) {
-            most = db->ring_bytes > most->ring_bytes ? db : most;
+            most = db->ring.bytes > most->ring.bytes ? db : most;
         }
         ring_shift(most);
     }
@@ -134,17 +134,17 @@ static void ring_add(struct db *db, const struct record *rec,
     if (r == NULL) {
         return;
     }
-    r->prev = db->ring_tail;
-    if (db->ring_tail != NULL) {
-        db->ring_tail->next = r;
+    r->prev = db->ring.tail;
+    if (db->ring.tail != NULL) {
+        db->ring.tail->next = r;
     } else {
-        db->ring_head = r;
+        db->ring.head = r;
     }
-    db->ring_tail = r;
-    db->ring_bytes += ring_cost(r);
+    db->ring.tail = r;
+    db->ring.bytes += ring_cost(r);
     db->node->ring_bytes += ring_cost(r);
-    db->ring_n++;
-    while (db->ring_bytes > DB_RING_BYTES || db->ring_n > DB_RING_MAX) {
+    db->ring.n++;
+    while (db->ring.bytes > DB_RING_BYTES || db->ring.n > DB_RING_MAX) {
         ring_shift(db);
     }
     ring_share(db->node);
@@ -155,7 +155,7 @@ static struct db_record *first_after(const struct db *db, uint64_t txid)
 {
     struct db_record *r = NULL;
 
-    for (struct db_record *i = db->ring_tail; i != NULL && i->txid > txid; i = i->prev) {
+    for (struct db_record *i = db->ring.tail; i != NULL && i->txid > txid; i = i->prev) {
         r = i;
     }
     return r;
@@ -164,7 +164,7 @@ static struct db_record *first_after(const struct db *db, uint64_t txid)
 /* A file that has lost its WAL is an earlier state of the database. Returns its txid, or 0. */
 static uint64_t earlier_txid(const struct db *db)
 {
-    for (const struct db_record *r = db->ring_tail; r != NULL && !db->copied; r = r->prev) {
+    for (const struct db_record *r = db->ring.tail; r != NULL && !db->files.copied; r = r->prev) {
         if (r->first && r->before == db->applied.checksum) {
             return db->applied.checksum != db->fsm.checksum ? r->txid - 1 : 0;
         }
@@ -230,7 +230,7 @@ static void apply_run(struct job *job)
     struct db_job *j = (struct db_job *)job;
 
     /* Files that were moved away are somebody's copy now. */
-    if (!j->db->applied_open && !replica_wal_in_place(&j->db->replica)) {
+    if (!j->db->pending.applied_open && !replica_wal_in_place(&j->db->replica)) {
         j->files = replica_look(&j->db->replica);
         j->rc = FLO_BUSY;
         j->stopped_at = j->records;
@@ -275,16 +275,16 @@ static void give_back(struct db *db, struct db_job *j)
         j->records = next;
     }
     for (last = r;; last = last->next) {
-        db->pending_bytes += last->n;
+        db->pending.bytes += last->n;
         if (last->next == NULL) {
             break;
         }
     }
-    last->next = db->pending_head;
-    if (db->pending_head == NULL) {
-        db->pending_tail = last;
+    last->next = db->pending.head;
+    if (db->pending.head == NULL) {
+        db->pending.tail = last;
     }
-    db->pending_head = r;
+    db->pending.head = r;
     j->records = NULL;
 }
 
@@ -299,14 +299,14 @@ static bool is_of_another_history(const struct db *db, const struct db_record *r
 
 static void apply_failed(struct db *db, struct db_job *j)
 {
-    db->strayed |= is_of_another_history(db, j->stopped_at);
+    db->entry.strayed |= is_of_another_history(db, j->stopped_at);
     switch (j->rc) {
         case FLO_FULL:
-            if (!db->disk_full) {
+            if (!db->pending.disk_full) {
                 log_error("replica_disk_full", "db=%s hint=%s", log_db(db->name),
                           log_quote("free some disk space; replication then resumes"));
             }
-            db->disk_full = true;
+            db->pending.disk_full = true;
             db->retry_at = now(db) + RETRY_MS;
             give_back(db, j);
             break;
@@ -347,13 +347,13 @@ static void apply_done(struct job *job)
 
     db_done(db, DB_FOR_APPLY);
     db_refresh(db);
-    if (!db->dropped && db->state != DB_IS_DROPPED) {
-        db->applied_open = j->rc == FLO_OK && ends_open(j->records);
+    if (!db_is_dropped(db) && db->state != DB_IS_DROPPED) {
+        db->pending.applied_open = j->rc == FLO_OK && ends_open(j->records);
         if (j->rc != FLO_OK) {
             apply_failed(db, j);
         } else {
-            db->disk_full = false;
-            db->n_applies++;
+            db->pending.disk_full = false;
+            db->pending.n_applies++;
             backup_moved(db);
             upkeep_wal(db);
             db_check_gap(db);
@@ -369,7 +369,7 @@ static void apply_done(struct job *job)
 /* Are the pages of what is next still on their way to this node? */
 static bool awaits_parcel(const struct db *db)
 {
-    const struct db_record *r = db->pending_head;
+    const struct db_record *r = db->pending.head;
 
     return r->parcel != 0 && r->txid > db->applied.txid &&
            parcels_is_coming(db->node->parcels, db->name, r->parcel);
@@ -379,19 +379,19 @@ static bool awaits_parcel(const struct db *db)
  * the transaction that is to be ended before the replica is closed. */
 static struct db_record *take_pending(struct db *db)
 {
-    uint64_t stop = db->resting ? db->pending_head->txid
+    uint64_t stop = db->rest.is_due ? db->pending.head->txid
                                 : backup_next_stop(db);
-    struct db_record *list = db->pending_head, *last;
+    struct db_record *list = db->pending.head, *last;
 
     do {
-        last = db->pending_head;
-        db->pending_bytes -= last->n;
-        db->pending_head = last->next;
-    } while (db->pending_head != NULL && db->pending_head->txid <= stop &&
+        last = db->pending.head;
+        db->pending.bytes -= last->n;
+        db->pending.head = last->next;
+    } while (db->pending.head != NULL && db->pending.head->txid <= stop &&
              !awaits_parcel(db));
     last->next = NULL;
-    if (db->pending_head == NULL) {
-        db->pending_tail = NULL;
+    if (db->pending.head == NULL) {
+        db->pending.tail = NULL;
     }
     return list;
 }
@@ -414,7 +414,7 @@ static void pump_good(struct db *db)
 /* It need not wait for the pages of what does not follow. */
 static bool is_contradicted(const struct db *db)
 {
-    const struct db_record *r = db->pending_head;
+    const struct db_record *r = db->pending.head;
 
     while (r != NULL && r->txid <= db->applied.txid && !is_of_another_history(db, r)) {
         r = r->next;
@@ -428,7 +428,7 @@ static bool is_contradicted(const struct db *db)
 void db_check_gap(struct db *db)
 {
     uint64_t have = db->applied.txid;
-    const struct db_record *next = db->pending_head;
+    const struct db_record *next = db->pending.head;
     struct position base = next != NULL ? (struct position){next->txid - 1, next->before} : db->fsm;
 
     if (!db_is_idle(db)) {
@@ -442,7 +442,7 @@ void db_check_gap(struct db *db)
         db_desync(db, DB_COMPACTED);
     } else if (is_contradicted(db) ||
                (have == db->fsm.txid && db->applied.checksum != db->fsm.checksum)) {
-        db->strayed = true;
+        db->entry.strayed = true;
         db_desync(db, "diverged");
     }
 }
@@ -463,7 +463,7 @@ static void identify_done(struct job *job)
 
     db_done(db, DB_FOR_IDENTIFY);
     db_refresh(db);
-    if (!db->dropped && db->state == DB_IS_SUSPECT) {
+    if (!db_is_dropped(db) && db->state == DB_IS_SUSPECT) {
         if (j->rc == FLO_OK) {
             db_set_state(db, DB_IS_GOOD);
         } else {
@@ -490,8 +490,8 @@ void db_identify(struct db *db, uint64_t txid)
  * applied before the content, or after what the content will be found at. */
 static void pump_suspect(struct db *db)
 {
-    while (db->pending_head != NULL) {
-        struct db_record *r = db->pending_head;
+    while (db->pending.head != NULL) {
+        struct db_record *r = db->pending.head;
         if (r->before == db->applied.checksum) {
             db_identify(db, r->txid - 1);
             return;
@@ -500,20 +500,20 @@ static void pump_suspect(struct db *db)
             db_identify(db, r->txid);
             return;
         }
-        db->pending_head = r->next;
-        db->pending_bytes -= r->n;
+        db->pending.head = r->next;
+        db->pending.bytes -= r->n;
         free(r);
     }
-    db->pending_tail = NULL;
+    db->pending.tail = NULL;
 }
 
 void db_pump(struct db *db)
 {
     db_follow_perms(db);
-    if (db->pending_head == NULL || now(db) < db->retry_at || !db_may_claim(db, DB_FOR_APPLY)) {
+    if (db->pending.head == NULL || now(db) < db->retry_at || !db_may_claim(db, DB_FOR_APPLY)) {
         return;
     }
-    if (db->resting && !db->applied_open) { /* it only ends the transaction that it has begun */
+    if (db->rest.is_due && !db->pending.applied_open) { /* it only ends the transaction that it has begun */
         return;
     }
     if (db->state == DB_IS_GOOD) {
@@ -534,15 +534,15 @@ static void append_pending(struct db *db, const struct record *rec, const void *
         db_desync(db, "out of memory");
         return;
     }
-    if (db->pending_tail != NULL) {
-        db->pending_tail->next = r;
+    if (db->pending.tail != NULL) {
+        db->pending.tail->next = r;
     } else {
-        db->pending_head = r;
+        db->pending.head = r;
     }
-    db->pending_tail = r;
-    db->pending_bytes += n;
+    db->pending.tail = r;
+    db->pending.bytes += n;
     if (r->last) {
-        db->pending_txid = rec->txid;
+        db->pending.txid = rec->txid;
     }
 }
 
@@ -552,20 +552,20 @@ static bool has_room_for(const struct db *db, size_t bytes)
 {
     struct node *n = db->node;
     const struct settings *s = &n->settings;
-    uint64_t log_bytes = db->owner != DB_FOR_WRITER ? 2 * s->snapshot_bytes + log_reach_extra(s->snapshot_bytes) : 0;
+    uint64_t log_bytes = db->use.owner != DB_FOR_WRITER ? 2 * s->snapshot_bytes + log_reach_extra(s->snapshot_bytes) : 0;
 
-    return db->pending_bytes + bytes <= s->replica_queue_bytes + settings_logged_max(s) + log_bytes ||
+    return db->pending.bytes + bytes <= s->replica_queue_bytes + settings_logged_max(s) + log_bytes ||
            raft_last_applied(&n->raft) < n->gate->counted_index;
 }
 
 static void enqueue(struct db *db, const struct record *rec, const void *bytes, size_t n)
 {
-    if (db->state == DB_IS_DROPPED || (db->state == DB_IS_DESYNCED && !db->is_intact)) {
+    if (db->state == DB_IS_DROPPED || (db->state == DB_IS_DESYNCED && !db->lack.is_intact)) {
         db_lack(db); /* a resync brings the record */
     } else if (has_room_for(db, n)) {
         append_pending(db, rec, bytes, n);
     } else {
-        db->keeps_log |= db->row->pages == PAGES_HERE;
+        db->lack.keeps_log |= db->row->pages == PAGES_HERE;
         db_lack(db);
         db_pending_drop(db); /* if the files are not in use, the gap is noticed when they are */
         db_desync(db, "fell behind");
@@ -574,7 +574,7 @@ static void enqueue(struct db *db, const struct record *rec, const void *bytes, 
 
 void db_pending_refill(struct db *db)
 {
-    const struct db_record *next = db->pending_head;
+    const struct db_record *next = db->pending.head;
     enum db_state state = db->state;
     uint64_t txid = state == DB_IS_SUSPECT ? earlier_txid(db) : db->applied.txid;
     bool reaches, is_placed = state == DB_IS_GOOD || (state == DB_IS_SUSPECT && txid != 0);
@@ -607,12 +607,12 @@ static void advance(struct db *db, const struct record *rec)
     db->fsm = (struct position){rec->txid, rec->after};
     db->fsm_index = raft_last_applied(&db->node->raft) + 1; /* raft counts it later */
     db->fsm_since = db->fsm_index;
-    db->unsynced = true;
-    db->heat++;
+    db->sleep.unsynced = true;
+    db->sleep.heat++;
     db->traffic.own_commits += rec->origin == db->node->settings.id;
     db->traffic.foreign_commits += rec->origin != db->node->settings.id;
     db->fsm_pages = rec->n_pages;
-    db->part_at = commit_id_is_part(rec->commit_id) &&
+    db->adoption.part_at = commit_id_is_part(rec->commit_id) &&
                           rec->origin != db->node->settings.id
                       ? now(db)
                       : 0;
@@ -641,9 +641,9 @@ static bool extends_chain(struct db *db, const struct record *rec)
 static void follow(struct db *db, const struct record *rec, const void *bytes, size_t n)
 {
     if (diverged(db, rec)) {
-        db->strayed = true;
+        db->entry.strayed = true;
         db_desync(db, "diverged");
-    } else if (rec->txid > db->pending_txid && rec->txid > db->applied.txid) {
+    } else if (rec->txid > db->pending.txid && rec->txid > db->applied.txid) {
         enqueue(db, rec, bytes, n);
     }
 }
@@ -667,7 +667,7 @@ void db_committed(struct db *db, const struct record *rec, const void *bytes,
     }
     ring_add(db, rec, bytes, n);
     db->node->counters.record_bytes += n;
-    if (db->owner != DB_FOR_WRITER || !db->node->hooks->db_applied(db, rec)) {
+    if (db->use.owner != DB_FOR_WRITER || !db->node->hooks->db_applied(db, rec)) {
         follow(db, rec, bytes, n);
     }
     if (last) {
@@ -693,14 +693,14 @@ void db_given_up(struct db *db, const struct txn_builder *b, size_t n_in_log)
 void db_learn(struct db *db, const struct record *rec, const void *bytes,
               size_t n)
 {
-    uint64_t have = db->pending_txid > db->applied.txid ? db->pending_txid
+    uint64_t have = db->pending.txid > db->applied.txid ? db->pending.txid
                                                         : db->applied.txid;
 
     if (record_is_last(rec)) {
         db_note_outcome(db, rec->txid, rec->commit_id);
     }
     /* Only whole transactions that come next: fragments take raft's way. */
-    if (db->owner != DB_FOR_WRITER && rec->txid == have + 1 && rec->n_fragments == 1) {
+    if (db->use.owner != DB_FOR_WRITER && rec->txid == have + 1 && rec->n_fragments == 1) {
         enqueue(db, rec, bytes, n);
     }
 }

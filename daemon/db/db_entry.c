@@ -37,7 +37,7 @@ bool db_has_strayed(const struct db *db)
 static void note(struct db *db)
 {
     struct node *n = db->node;
-    struct log_place e = {.index = db->reached.index};
+    struct log_place e = {.index = db->entry.reached.index};
     struct log_place old = {0};
 
     if (e.index == 0) {
@@ -47,7 +47,7 @@ static void note(struct db *db)
     e.term = lineage_term(&n->guard->lineage, &n->raft, e.index);
     if (e.term != 0 && (old.index == 0 || !is_in_log(n, old))) {
         replica_note_entry(&db->replica, e);
-        db->strayed &= !position_equal(db->applied, db->fsm); /* it has nothing that the cluster lacks */
+        db->entry.strayed &= !position_equal(db->applied, db->fsm); /* it has nothing that the cluster lacks */
     }
 }
 
@@ -59,9 +59,9 @@ static bool follows(const struct db *db)
 
 void db_note_entry(struct db *db)
 {
-    struct db_reached *r = &db->reached;
+    struct db_reached *r = &db->entry.reached;
 
-    if (db->state != DB_IS_GOOD || db_has_job(db) || db->displaced || db->applied.txid == 0) {
+    if (db->state != DB_IS_GOOD || db_has_job(db) || db->files.displaced || db->applied.txid == 0) {
         return;
     }
     if (!r->waits && r->txid != db->fsm.txid && follows(db)) {

@@ -7,16 +7,16 @@
 
 static enum replica_access access_while_opening(const struct db *db)
 {
-    if (db->unfinished != NULL) {
+    if (db->opening.unfinished != NULL) {
         return ACCESS_UNFINISHED;
     }
-    if (db->overwritten) {
+    if (db->files.overwritten) {
         return ACCESS_OVERWRITTEN;
     }
     if (db_is_waking(db)) {
         return db_is_unchecked(db) ? ACCESS_UNCHECKED : ACCESS_ASLEEP;
     }
-    return db->open_error[0] != '\0' ? ACCESS_FAILED : ACCESS_NORMAL;
+    return db->opening.error[0] != '\0' ? ACCESS_FAILED : ACCESS_NORMAL;
 }
 
 static enum replica_access access_of(const struct db *db)
@@ -24,22 +24,22 @@ static enum replica_access access_of(const struct db *db)
     if (db->state == DB_IS_OPENING) {
         return access_while_opening(db);
     }
-    if (db->displaced) {
-        return db->restore_failing ? ACCESS_FAILED : ACCESS_DISPLACED;
+    if (db->files.displaced) {
+        return db->files.restore_failing ? ACCESS_FAILED : ACCESS_DISPLACED;
     }
-    if (db->disk_full) {
+    if (db->pending.disk_full) {
         return ACCESS_FULL;
     }
-    return db->is_denied ? ACCESS_DENIED : ACCESS_NORMAL;
+    return db->files.is_denied ? ACCESS_DENIED : ACCESS_NORMAL;
 }
 
 static enum replica_place place_of(const struct db *db)
 {
     if (db->applied.txid > db->fsm.txid) {
-        return db->proven || db->node->is_stalled ? PLACE_AHEAD : PLACE_UNPROVEN;
+        return db->entry.proven || db->node->is_stalled ? PLACE_AHEAD : PLACE_UNPROVEN;
     }
     if (db->applied.txid < db->fsm.txid) {
-        return db->strayed ? PLACE_STRAYED : PLACE_BEHIND;
+        return db->entry.strayed ? PLACE_STRAYED : PLACE_BEHIND;
     }
     return PLACE_LEVEL;
 }
@@ -50,10 +50,10 @@ struct replica_facts db_own_facts(const struct db *db)
                                   .access = access_of(db),
                                   .place = place_of(db),
                                   .pages = db->row != NULL ? db->row->pages : PAGES_HERE,
-                                  .is_seeding = db->seed != NULL,
+                                  .is_seeding = db->adoption.seed != NULL,
                                   .is_seed_synced = db_is_durable_part(db),
-                                  .may_be_identified = !db->node->replayed || db->owner != DB_NOBODY,
-                                  .is_unopenable = db->is_unopenable,
+                                  .may_be_identified = !db->node->replayed || db->use.owner != DB_NOBODY,
+                                  .is_unopenable = db->lack.is_unopenable,
                                   .has_corrupt_page = db->scrub.unrepaired,
                                   .is_overdue = db->progress.is_overdue};
 }
@@ -69,7 +69,7 @@ static bool has_good_peer(const struct db *db)
     const struct peers *peers = db->node->peers;
     struct peer_db d;
 
-    if (db->seed != NULL || (db->unfinished != NULL && db_lacks_content(db))) {
+    if (db->adoption.seed != NULL || (db->opening.unfinished != NULL && db_lacks_content(db))) {
         return false;
     }
     for (const struct peer *p = peers->list; p < peers->list + peers->n; p++) {
@@ -91,7 +91,7 @@ struct replica_facts db_facts(const struct db *db)
         f.elsewhere = damage == DB_DAMAGED ? ELSEWHERE_DAMAGED : ELSEWHERE_MAYBE_DAMAGED;
     } else if (loss != DB_NOT_LOST) {
         f.elsewhere = loss == DB_LOST ? ELSEWHERE_LOST : ELSEWHERE_MISSING;
-    } else if (db->state == DB_IS_SUSPECT && db->copies[0] != '\0') {
+    } else if (db->state == DB_IS_SUSPECT && db->undecided.copies[0] != '\0') {
         f.elsewhere = ELSEWHERE_UNDECIDED;
     } else if (has_good_peer(db)) {
         f.elsewhere = ELSEWHERE_GOOD;
@@ -129,10 +129,10 @@ static void watch(struct progress *p, const struct node *n, bool has_moved, uint
 static void watch_replica(struct db *db)
 {
     uint64_t applied = db->applied.txid, logged = db->fsm.txid, mark = db->progress.mark;
-    bool has_arrived = db->state == DB_IS_GOOD && !db->displaced && db->row->pages == PAGES_HERE &&
+    bool has_arrived = db->state == DB_IS_GOOD && !db->files.displaced && db->row->pages == PAGES_HERE &&
                        applied >= mark && logged >= mark;
 
-    watch(&db->progress, db->node, db->seed != NULL ? logged != mark : has_arrived,
+    watch(&db->progress, db->node, db->adoption.seed != NULL ? logged != mark : has_arrived,
           applied > logged ? applied : logged);
 }
 

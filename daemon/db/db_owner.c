@@ -58,12 +58,12 @@ static const struct rule owners[DB_OWNERS] = {
 
 static bool allows(const struct db *db, struct rule rule)
 {
-    unsigned met = (db->n_readers == 0 ? NO_READERS : 0) |
-                   ((owners[db->owner].needs & NO_READERS) == 0 ? FILES_STAY : 0) |
-                   (!db->checkpointing && db->owner != DB_FOR_WAL_RESTART ? NO_CHECKPOINT : 0) |
-                   (db->pending_head == NULL ? NOTHING_PENDING : 0) |
-                   (!db->displaced ? IN_PLACE : 0) |
-                   (!db->resting ? NOT_RESTING : 0);
+    unsigned met = (db->use.n_readers == 0 ? NO_READERS : 0) |
+                   ((owners[db->use.owner].needs & NO_READERS) == 0 ? FILES_STAY : 0) |
+                   (!db->use.checkpointing && db->use.owner != DB_FOR_WAL_RESTART ? NO_CHECKPOINT : 0) |
+                   (db->pending.head == NULL ? NOTHING_PENDING : 0) |
+                   (!db->files.displaced ? IN_PLACE : 0) |
+                   (!db->rest.is_due ? NOT_RESTING : 0);
 
     return (rule.states & 1u << db->state) != 0 && (rule.needs & ~met) == 0;
 }
@@ -71,7 +71,7 @@ static bool allows(const struct db *db, struct rule rule)
 bool db_may_claim(const struct db *db, enum db_owner reason)
 {
     assert(reason > DB_NOBODY && reason < DB_OWNERS);
-    return db->owner == DB_NOBODY && allows(db, owners[reason]);
+    return db->use.owner == DB_NOBODY && allows(db, owners[reason]);
 }
 
 bool db_claim(struct db *db, enum db_owner reason)
@@ -79,14 +79,14 @@ bool db_claim(struct db *db, enum db_owner reason)
     if (!db_may_claim(db, reason)) {
         return false;
     }
-    db->owner = reason;
+    db->use.owner = reason;
     return true;
 }
 
 void db_done(struct db *db, enum db_owner reason)
 {
-    assert(reason != DB_NOBODY && db->owner == reason);
-    db->owner = DB_NOBODY;
+    assert(reason != DB_NOBODY && db->use.owner == reason);
+    db->use.owner = DB_NOBODY;
 }
 
 bool db_may_read(const struct db *db, enum db_reader kind)
@@ -98,27 +98,27 @@ bool db_may_read(const struct db *db, enum db_reader kind)
 void db_read_begin(struct db *db, enum db_reader kind)
 {
     assert(db_may_read(db, kind));
-    db->n_readers++;
-    db->checkpointing |= kind == DB_READER_CHECKPOINT;
+    db->use.n_readers++;
+    db->use.checkpointing |= kind == DB_READER_CHECKPOINT;
 }
 
 void db_read_end(struct db *db, enum db_reader kind)
 {
-    assert(db->n_readers > 0);
-    db->n_readers--;
+    assert(db->use.n_readers > 0);
+    db->use.n_readers--;
     if (kind == DB_READER_CHECKPOINT) {
-        assert(db->checkpointing);
-        db->checkpointing = false;
+        assert(db->use.checkpointing);
+        db->use.checkpointing = false;
     }
-    assert(db->n_readers > 0 || !db->checkpointing);
+    assert(db->use.n_readers > 0 || !db->use.checkpointing);
 }
 
 bool db_is_idle(const struct db *db)
 {
-    return db->state == DB_IS_GOOD && db->owner == DB_NOBODY;
+    return db->state == DB_IS_GOOD && db->use.owner == DB_NOBODY;
 }
 
 bool db_has_job(const struct db *db)
 {
-    return db->owner != DB_NOBODY && db->owner != DB_FOR_WRITER;
+    return db->use.owner != DB_NOBODY && db->use.owner != DB_FOR_WRITER;
 }

@@ -42,6 +42,13 @@ enum db_reader {
     DB_READERS
 };
 
+struct db_use
+{
+    enum db_owner owner;
+    unsigned n_readers;
+    bool checkpointing; /* one of the readers is DB_READER_CHECKPOINT */
+};
+
 /* Become the owner. False: not now, and nothing has changed. */
 bool db_claim(struct db *db, enum db_owner reason);
 

@@ -19,13 +19,13 @@ static void attach(struct db *db, struct db_row *row)
     db->created_term = row->created_term;
     db->created_exact = row->created_exact;
     db->applied = db->fsm = row->fsm;
-    db->pending_txid = row->fsm.txid;
+    db->pending.txid = row->fsm.txid;
     db->fsm_since = row->fsm_since;
     db->n_pages = db->fsm_pages = row->n_pages;
     db->page_size = row->page_size;
     db->scrub = row->scrub;
     db->outcomes = row->outcomes;
-    db->guard = row->guard;
+    db->sleep.guard = row->guard;
     row->outcomes = (struct outcomes){0};
     row->guard = (struct replica_guard){0};
     db->row = row;
@@ -56,13 +56,13 @@ void db_become_row(struct db *db)
     outcomes_shrink(&db->outcomes, catalog_outcomes(c));
     row->scrub = db->scrub;
     row->outcomes = db->outcomes;
-    row->guard = db->guard;
+    row->guard = db->sleep.guard;
     db->outcomes = (struct outcomes){0};
-    db->guard = (struct replica_guard){0};
+    db->sleep.guard = (struct replica_guard){0};
     row->db = NULL;
     db->row = NULL;
     catalog_count(c, row);
-    db->dropped = true; /* this struct is, and nobody finds it any more */
+    removal_enter(&db->removal, REMOVAL_OVER); /* nobody finds this struct any more */
     db_close(db);
 }
 
@@ -79,8 +79,8 @@ static struct db *new_for(struct node *n, struct db_row *row)
         abort();
     }
     attach(db, row);
-    db->is_routine = db->has_slept = true;
-    db->was_in_use = !n->replayed;
+    db->sleep.is_routine = db->sleep.has_slept = true;
+    db->sleep.was_in_use = !n->replayed;
     return db;
 }
 
@@ -102,8 +102,8 @@ struct db *db_find(struct node *n, const char *name)
     }
     db = row->db != NULL ? row->db : new_for(n, row);
     db_touch(db);
-    db->is_awaited = true;
-    if (db_is_waking(db) && !db->has_room) {
+    db->sleep.is_awaited = true;
+    if (db_is_waking(db) && !db->sleep.has_room) {
         db_open(db);
     }
     return db;
@@ -141,8 +141,8 @@ int db_create_at(struct node *n, const char *name, struct life life, struct db *
         return FLO_NOMEM;
     }
     *out = new_for(n, row);
-    (*out)->has_slept = false;
-    (*out)->is_routine = n->replayed || n->catalog->rows.n > CATALOG_FEW;
+    (*out)->sleep.has_slept = false;
+    (*out)->sleep.is_routine = n->replayed || n->catalog->rows.n > CATALOG_FEW;
     db_touch(*out);
     db_open(*out);
     return FLO_OK;

@@ -71,7 +71,7 @@ struct sleep_job
 
 static bool needs_sync(const struct db *db)
 {
-    return db->unsynced || db->wal_frames > 0 || db->replica.has_old_frames ||
+    return db->sleep.unsynced || db->wal_frames > 0 || db->replica.has_old_frames ||
            (db->row != NULL && db->row->pages != PAGES_HERE);
 }
 
@@ -90,7 +90,7 @@ static void sleep_run(struct job *job)
         j->rc = j->rc == FLO_OK || j->rc == FLO_BUSY ? replica_sync(r) : j->rc;
     }
     if (j->rc == FLO_OK) {
-        j->rc = replica_close_guarded(r, j->locks, &j->db->guard);
+        j->rc = replica_close_guarded(r, j->locks, &j->db->sleep.guard);
     }
 }
 
@@ -117,7 +117,7 @@ static void note_unguarded(struct node *n, bool has_tried)
 
 static bool is_wanted(const struct db *db, const struct sleep_job *j)
 {
-    return db->used_at != j->used_at || db->is_awaited || db->pending_head != NULL ||
+    return db->sleep.used_at != j->used_at || db->sleep.is_awaited || db->pending.head != NULL ||
            !position_equal(db->applied, db->fsm) || db->row->resync_ordered || db->row->pages != PAGES_HERE ||
            db_perms_are_due(db->node, db->row);
 }
@@ -127,7 +127,7 @@ static void sleep_done(struct job *job)
     struct sleep_job j = *(struct sleep_job *)job;
     struct db *db = j.db;
     struct node *n = db->node;
-    bool is_unguarded = db->guard.maps[0] == NULL && db->applied.txid > 0 && !n->refuses;
+    bool is_unguarded = db->sleep.guard.maps[0] == NULL && db->applied.txid > 0 && !n->refuses;
 
     free(job);
     db_done(db, DB_FOR_SLEEP);
@@ -140,17 +140,17 @@ static void sleep_done(struct job *job)
         db_moved(db);
         return;
     }
-    db->unsynced = false;
+    db->sleep.unsynced = false;
     db_synced(db, db->applied.txid);
     if (is_unguarded) {
         note_unguarded(n, j.locks);
     }
     if (n->refuses) {
-        replica_guard_release(&db->guard);
+        replica_guard_release(&db->sleep.guard);
         catalog_set_files(n->catalog, db->row, ROW_UNCHECKED);
     }
     if (is_wanted(db, &j) || (is_unguarded && has_to_stay(n->catalog))) {
-        db->is_used = true;
+        db->sleep.is_used = true;
         db_open(db);
     } else {
         db_become_row(db);
@@ -172,10 +172,10 @@ static void put_to_sleep(struct db *db)
                             .db = db,
                             .syncs = needs_sync(db),
                             .locks = !n->refuses && n->catalog->n_guarded < n->catalog->guards_max,
-                            .used_at = db->used_at};
+                            .used_at = db->sleep.used_at};
     schema_check(db);
-    db->is_routine = db->has_slept = true;
-    db->is_awaited = false;
+    db->sleep.is_routine = db->sleep.has_slept = true;
+    db->sleep.is_awaited = false;
     db_enter(db, DB_IS_OPENING); /* to all others it is as good as it was */
     worker_post(&db->worker, &j->job);
 }
@@ -184,17 +184,17 @@ static void put_to_sleep(struct db *db)
 
 static bool is_current(const struct db *db)
 {
-    return position_equal(db->applied, db->fsm) && db->pending_head == NULL && !db->fsm_open &&
-           !db->applied_open && !db_is_coming(db) && !db->strayed && !db->scrub.unrepaired &&
-           !db->was_removed && !db->perms_are_proposed;
+    return position_equal(db->applied, db->fsm) && db->pending.head == NULL && !db->fsm_open &&
+           !db->pending.applied_open && !db_is_coming(db) && !db->entry.strayed && !db->scrub.unrepaired &&
+           !db->files.was_removed && !db->perms.are_proposed;
 }
 
 /* Backups and resyncs that wait for something touch their database at each tick. */
 static bool is_unused(struct db *db)
 {
-    return db_may_claim(db, DB_FOR_SLEEP) && (!db->is_used || db->used_at < now(db->node)) &&
+    return db_may_claim(db, DB_FOR_SLEEP) && (!db->sleep.is_used || db->sleep.used_at < now(db->node)) &&
            is_current(db) && db->lockq.holder == 0 && db->lockq.n_waiters == 0 &&
-           db->proposed == NULL && !db->node->hooks->db_has_clients(db) && worker_idle(&db->worker);
+           db->leading.proposed == NULL && !db->node->hooks->db_has_clients(db) && worker_idle(&db->worker);
 }
 
 static bool scrub_is_due(const struct node *n, const struct scrub_db *s)
@@ -215,7 +215,7 @@ static bool is_due(const struct db *db)
     if (n->catalog->n_open > CATALOG_FEW) {
         ms = ms * CATALOG_FEW / n->catalog->n_open;
     }
-    return db->is_used ? now(n) - db->used_at >= ms : !scrub_is_due(n, &db->scrub);
+    return db->sleep.is_used ? now(n) - db->sleep.used_at >= ms : !scrub_is_due(n, &db->scrub);
 }
 
 static struct db *least_used(const struct node *n)
@@ -223,7 +223,7 @@ static struct db *least_used(const struct node *n)
     struct db *least = NULL;
 
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
-        if ((least == NULL || db->used_at < least->used_at) && is_unused(db)) {
+        if ((least == NULL || db->sleep.used_at < least->sleep.used_at) && is_unused(db)) {
             least = db;
         }
     }
@@ -240,10 +240,10 @@ static struct census take_census(const struct node *n)
     struct census k = {0};
 
     for (const struct db *db = n->dbs; db != NULL; db = db->next) {
-        k.closing += db->owner == DB_FOR_SLEEP;
-        k.syncing += db->owner == DB_FOR_SLEEP && needs_sync(db);
-        k.waiting += db->state == DB_IS_OPENING && !db->has_room;
-        k.swept += !db->is_used && !db->dropped && now(n) - db->used_at < SWEEP_STUCK_MS;
+        k.closing += db->use.owner == DB_FOR_SLEEP;
+        k.syncing += db->use.owner == DB_FOR_SLEEP && needs_sync(db);
+        k.waiting += db->state == DB_IS_OPENING && !db->sleep.has_room;
+        k.swept += !db->sleep.is_used && !db_is_dropped(db) && now(n) - db->sleep.used_at < SWEEP_STUCK_MS;
     }
     return k;
 }
@@ -317,8 +317,8 @@ void dbs_files_seen(struct node *n, struct db_row *row, uint64_t stamp, bool is_
     if (row->db == NULL && row->files == ROW_GOOD && stamp != row->guard.stamp) {
         catalog_set_files(n->catalog, row, ROW_UNCHECKED);
         n->catalog->sweep_at = name_list_seek(&n->catalog->rows, row->name);
-    } else if (row->db != NULL && row->db->owner == DB_FOR_SLEEP && !is_repeated) {
-        row->db->is_awaited = true; /* the change may be after its stamp, and is not told again */
+    } else if (row->db != NULL && row->db->use.owner == DB_FOR_SLEEP && !is_repeated) {
+        row->db->sleep.is_awaited = true; /* the change may be after its stamp, and is not told again */
     }
 }
 
@@ -332,7 +332,7 @@ static void open_waiting(struct node *n, const struct census *k)
         c->room = c->n_open + 1;
     }
     for (struct db *db = n->dbs; db != NULL && k->waiting > 0; db = db->next) {
-        if (db->state == DB_IS_OPENING && !db->has_room) {
+        if (db->state == DB_IS_OPENING && !db->sleep.has_room) {
             db_open(db);
         }
     }
@@ -354,7 +354,7 @@ static void dbs_tick(struct node *n)
     if (now(n) >= c->cool_at) {
         c->cool_at = now(n) + COOL_MS;
         for (struct db *db = n->dbs; db != NULL; db = db->next) {
-            db->heat /= 2;
+            db->sleep.heat /= 2;
         }
     }
     if (c->trim_at != 0 && now(n) >= c->trim_at) {

@@ -12,10 +12,24 @@
 #ifndef FLOTILLA_DB_SLEEP_H
 #define FLOTILLA_DB_SLEEP_H
 
-#include <stdint.h>
+#include "lib/replica/replica.h"
 
 struct db_row;
 struct node;
+
+struct db_sleep
+{
+    struct replica_guard guard; /* until the replica is open; the worker's while a job runs */
+    uint64_t used_at; /* uv_now() */
+    uint32_t heat;    /* its transactions, the older ones counting less */
+    bool is_used;     /* by more than the sweep */
+    bool is_awaited;  /* a client has asked for it */
+    bool is_routine;  /* OPENING only because it was asleep, or is new */
+    bool has_slept;
+    bool was_in_use;  /* when the node last ended: the log has woken it at the start */
+    bool has_room;    /* it counts among the catalog's n_open */
+    bool unsynced;    /* the replica has changed since it woke */
+};
 
 /* Is a database being closed, or will the next tick close one if descriptors are short? */
 bool dbs_can_make_room(const struct node *n);

@@ -30,7 +30,7 @@ static bool db_is_busy(const struct db *db)
 {
     return db->state != DB_IS_GOOD || !position_equal(db->applied, db->fsm) ||
            db->lockq.holder != 0 || db->lockq.n_waiters > 0 ||
-           (db->n_readers > 0 && resync_idle(db->node)) || db->seed != NULL || db->displaced;
+           (db->use.n_readers > 0 && resync_idle(db->node)) || db->adoption.seed != NULL || db->files.displaced;
 }
 
 static bool is_busy(const struct node *n)

@@ -65,7 +65,7 @@ static bool has_published(const struct db_row *row, uint64_t txid)
     if (row == NULL || row->db == NULL) {
         return row != NULL && row->files == ROW_GOOD && row->fsm.txid >= txid;
     }
-    return row->db->state == DB_IS_GOOD && !row->db->displaced && row->db->applied.txid >= txid;
+    return row->db->state == DB_IS_GOOD && !row->db->files.displaced && row->db->applied.txid >= txid;
 }
 
 /* Later transactions than the reader's may have been reached without this replica, so the slot waits for those. */

@@ -14,6 +14,7 @@
 #include "lib/dialect/library.h"
 #include "lib/history/page_source.h"
 #include "daemon/base/module.h"
+#include "daemon/db/db.h"
 
 #define CHECK_MS 1000
 #define AT_SCHEMA_VERSION 40
@@ -79,7 +80,7 @@ static void check_done(struct job *job)
     struct schema_job *j = (struct schema_job *)job;
     struct db_row *row = j->db->row;
 
-    j->db->schema_check_at = uv_now(j->db->node->loop) + CHECK_MS;
+    j->db->schema_check.at = uv_now(j->db->node->loop) + CHECK_MS;
     if (row != NULL && row->schema.hash != j->schema_hash) {
         if (row->schema.why_unreadable == NULL && j->why[0] != '\0') {
             log_warn("schema_unreadable", "db=%s reason=%s hint=%s", log_db(row->name), log_quote(j->why),
@@ -99,7 +100,7 @@ void schema_check(struct db *db)
     struct schema_job *j;
 
     if (db->state != DB_IS_GOOD || db->row == NULL || db->applied.checksum == 0 ||
-        db->applied.checksum == db->row->schema.checksum || db->schema_check_at == UINT64_MAX) {
+        db->applied.checksum == db->row->schema.checksum || db->schema_check.at == UINT64_MAX) {
         return;
     }
     j = malloc(sizeof *j);
@@ -108,7 +109,7 @@ void schema_check(struct db *db)
                                  .db = db,
                                  .checksum = db->row->schema.checksum,
                                  .schema_hash = db->row->schema.hash};
-        db->schema_check_at = UINT64_MAX;
+        db->schema_check.at = UINT64_MAX;
         worker_post(&db->worker, &j->job);
     }
 }
@@ -117,7 +118,7 @@ void schema_check(struct db *db)
 static void schema_checks_tick(struct node *n)
 {
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
-        if (uv_now(n->loop) >= db->schema_check_at) {
+        if (uv_now(n->loop) >= db->schema_check.at) {
             schema_check(db);
         }
     }

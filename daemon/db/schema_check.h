@@ -3,8 +3,13 @@
 #ifndef FLOTILLA_SCHEMA_CHECK_H
 #define FLOTILLA_SCHEMA_CHECK_H
 
-#include "daemon/db/db.h"
+#include "daemon/db/catalog.h"
 #include "daemon/status/status.h"
+
+struct db_schema_check
+{
+    uint64_t at; /* uv_now(); UINT64_MAX while one is queued */
+};
 
 /* If the database has changed since the last check, queue one on its worker. */
 void schema_check(struct db *db);

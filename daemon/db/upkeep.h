@@ -36,6 +36,34 @@ struct upkeep_write_out
     uint64_t end; /* 0: it is not posted */
 };
 
+/* The process that the last checkpoint of a large WAL found in its way. */
+struct wal_reader
+{
+    int pid; /* as replica_oldest_reader gives them */
+    uint32_t frame;
+    uint64_t since; /* uv_now() */
+    bool is_named;  /* it has stayed for long, and was logged */
+};
+
+enum wal_restart {
+    WAL_STAYS,
+    WAL_BOUNCES, /* readers are asked to leave it */
+    WAL_IS_DUE   /* the next write is to begin a new one */
+};
+
+/* Of one database; checkpoint.c. */
+struct db_checkpoint
+{
+    enum wal_restart restart;
+    bool wal_is_full;   /* writers are to give the replica back for a restart */
+    bool wal_is_purged; /* a purge waits, so no old frame may stay in its file */
+    bool is_failing;    /* logged */
+    struct wal_reader reader;
+    uint32_t write_outs;              /* so many steps of the WAL were given to the disk */
+    uint64_t quiet_txid, quiet_since; /* nothing was written; uv_now() */
+    uint64_t hindered_since;          /* uv_now(): the daemon is in the way of clients' checkpoints; or 0 */
+};
+
 struct upkeep
 {
     struct node *node;

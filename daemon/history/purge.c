@@ -270,8 +270,9 @@ static const char *empty_replica(struct node *n, struct purge *p)
         return nullptr;
     }
     is_cut = db->wal_frames < p->wal_frames && !db->replica.has_old_frames;
-    db->wal_is_purged = db->checkpoint_failing || !(is_cut || stat(wal, &st) != 0 || st.st_size <= WAL_HEADER_BYTES);
-    if (!db->wal_is_purged) {
+    db->checkpoint.wal_is_purged =
+        db->checkpoint.is_failing || !(is_cut || stat(wal, &st) != 0 || st.st_size <= WAL_HEADER_BYTES);
+    if (!db->checkpoint.wal_is_purged) {
         return nullptr;
     }
     p->wal_frames = db->wal_frames;

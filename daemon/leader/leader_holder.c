@@ -30,8 +30,8 @@ struct holder leader_holder(const struct db *db)
     if (q->holder == 0) {
         return (struct holder){0};
     }
-    if (q->holder == db->holder_grant && q->holder_node == db->holder.node) {
-        return db->holder;
+    if (q->holder == db->leading.holder_grant && q->holder_node == db->leading.holder.node) {
+        return db->leading.holder;
     }
     h = client_links_holder(db->node->client_links, q->holder_node);
     h.ms = leader_clock(db->node->leader) - q->holder_since;
@@ -64,10 +64,10 @@ void leader_say_wanted(struct db *db, bool probes)
         return;
     }
     if (probes) {
-        peers_forget(n->peers, &db->probe);
-        db->probe.data = db;
-        db->probe.cb = probed;
-        peers_request(n->peers, &db->probe, q->holder_node, &m);
+        peers_forget(n->peers, &db->leading.probe);
+        db->leading.probe.data = db;
+        db->leading.probe.cb = probed;
+        peers_request(n->peers, &db->leading.probe, q->holder_node, &m);
     } else {
         peers_send(n->peers, q->holder_node, &m);
     }
@@ -79,8 +79,8 @@ void leader_probe_at_times(struct leader *l, struct db *db)
     uint64_t now = leader_clock(l);
 
     if (q->holder != 0 && q->head != NULL && now - q->head->since >= PROBE_MS + leader_trip_ms(l) &&
-        now - db->probed_at >= PROBE_MS + leader_trip_ms(l)) {
-        db->probed_at = now;
+        now - db->leading.probed_at >= PROBE_MS + leader_trip_ms(l)) {
+        db->leading.probed_at = now;
         leader_say_wanted(db, true);
     }
 }
@@ -90,8 +90,8 @@ bool leader_hear_holder(struct leader *l, struct db *db, uint32_t from, const st
     if (db->lockq.holder == 0 || db->lockq.holder_node != from) {
         return false;
     }
-    db->holder = *h;
-    db->holder_grant = db->lockq.holder;
+    db->leading.holder = *h;
+    db->leading.holder_grant = db->lockq.holder;
     if (h->is_guess) {
         lockq_await_guess(&db->lockq, leader_clock(l) + GUESS_WAIT_MS + 2 * leader_trip_ms(l));
     }

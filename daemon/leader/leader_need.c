@@ -5,6 +5,7 @@
 
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
+#include "daemon/db/db.h"
 #include "daemon/db/log/db_lack.h"
 #include "daemon/db/parcels/parcel_replicate.h"
 #include "daemon/db/parcels/parcels.h"

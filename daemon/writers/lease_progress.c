@@ -24,9 +24,9 @@ static bool has_upkeep(const struct lease *l)
     if (db->state != DB_IS_GOOD) {
         return db_is_waking(db);
     }
-    return db->owner == DB_FOR_WAL_RESTART || db->owner == DB_FOR_APPLY || is_lending(l) ||
+    return db->use.owner == DB_FOR_WAL_RESTART || db->use.owner == DB_FOR_APPLY || is_lending(l) ||
            (l->state == LEASE_RETURNING && l->loan.retry_at == 0) ||
-           (l->node->disk_hangs && db->n_readers > 0 && db->owner == DB_NOBODY);
+           (l->node->disk_hangs && db->use.n_readers > 0 && db->use.owner == DB_NOBODY);
 }
 
 uint64_t lease_still_ms(const struct lease *l)
@@ -36,7 +36,7 @@ uint64_t lease_still_ms(const struct lease *l)
 
 bool lease_disk_hangs(const struct lease *l)
 {
-    return l->node->disk_hangs || (l->db->owner != DB_NOBODY && lease_still_ms(l) >= HANGS_MS);
+    return l->node->disk_hangs || (l->db->use.owner != DB_NOBODY && lease_still_ms(l) >= HANGS_MS);
 }
 
 bool lease_awaits_upkeep(const struct lease *l)
@@ -62,10 +62,10 @@ static bool is_near_leader(struct node *n, uint64_t index)
 /* Others need not wait for a restart of the WAL, unless their large transactions keep causing one. */
 static bool job_catches_up(const struct db *db, const struct lag_sample *s)
 {
-    const struct db_record *next = db->pending_head;
+    const struct db_record *next = db->pending.head;
     bool is_large = s->bytes_missing > 0 || (next != NULL && (next->parcel != 0 || !next->last));
 
-    return db->owner == DB_FOR_APPLY || (db->owner == DB_FOR_WAL_RESTART && is_large);
+    return db->use.owner == DB_FOR_APPLY || (db->use.owner == DB_FOR_WAL_RESTART && is_large);
 }
 
 /* What has happened since the last look. */
@@ -73,10 +73,10 @@ static struct lag_sample take_sample(struct lease *l)
 {
     struct lease_progress *p = &l->progress;
     struct db *db = l->db;
-    bool is_busy = l->working || has_upkeep(l), has_job = is_busy && db->owner != DB_NOBODY;
+    bool is_busy = l->working || has_upkeep(l), has_job = is_busy && db->use.owner != DB_NOBODY;
     uint64_t now = lease_now(l), worker = has_job ? worker_progress(&db->worker) : p->worker;
-    uint64_t received = db->pending_txid > db->fsm.txid ? db->pending_txid : db->fsm.txid;
-    bool has_applied = db->n_applies != p->n_applies, has_run = worker != p->worker;
+    uint64_t received = db->pending.txid > db->fsm.txid ? db->pending.txid : db->fsm.txid;
+    bool has_applied = db->pending.n_applies != p->n_applies, has_run = worker != p->worker;
     struct lag_sample s = {.ms = now - p->looked_at,
                            .txns_arrived = excess(received, p->received),
                            .txns_missing = excess(l->lock.base.txid, received),
@@ -100,7 +100,7 @@ static struct lag_sample take_sample(struct lease *l)
     p->looked_at = now;
     p->was_busy = is_busy;
     p->worker = worker;
-    p->n_applies = db->n_applies;
+    p->n_applies = db->pending.n_applies;
     p->received = received;
     p->bytes_missing = s.bytes_missing;
     return s;
@@ -115,7 +115,7 @@ static bool holds_unused(const struct lease *l)
     if (l->lock.number == 0 || (l->state == LEASE_LENT && !is_lending(l)) || lease_awaits_init(db)) {
         return false;
     }
-    if (db->owner != DB_NOBODY) {
+    if (db->use.owner != DB_NOBODY) {
         return lease_was_wanted(l) && l->reserved == NULL;
     }
     return db->applied.txid < l->lock.base.txid || !db_may_claim(db, DB_FOR_WRITER);

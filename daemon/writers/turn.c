@@ -256,7 +256,7 @@ static void answer(struct turn *t, int rc)
 static bool judges(const struct lease *l, uint64_t grant)
 {
     return l != NULL && grant >= l->judges_from && grant <= l->loan.grant &&
-           (l->db->state != DB_IS_DROPPED || l->db->dropped);
+           (l->db->state != DB_IS_DROPPED || db_is_dropped(l->db));
 }
 
 /* May this transaction of the loan be committed, although the lease has given it up? */

@@ -43,7 +43,7 @@ static const char *name_holder(struct turn *t, const struct db *db, wire_str tex
 
 static bool log_holder(const struct turn *t, struct db *db)
 {
-    return holder_log(&t->waited_for, db->name, &db->holder_line, node_clock(t->node));
+    return holder_log(&t->waited_for, db->name, &db->leading.holder_line, node_clock(t->node));
 }
 
 /* A client that polls may succeed in the end, so only a long transaction counts, and once. */
@@ -111,7 +111,7 @@ static bool is_behind_upkeep(const struct turn *t)
     const struct lease *l = t->lease;
 
     return lease_awaits_upkeep(l) && lease_now(l) - t->since < UPKEEP_MAX_MS &&
-           (l->db->owner != DB_FOR_APPLY || lease_known_txid(l) <= t->newest_txid + 1);
+           (l->db->use.owner != DB_FOR_APPLY || lease_known_txid(l) <= t->newest_txid + 1);
 }
 
 /* A transaction that only reads must not make a write fail. */
@@ -153,10 +153,10 @@ static const char *why_busy(const struct turn *t, const struct lease *l, wire_st
         (double)(t->deadline - t->since) <= leader->latency_ms) {
         return "the busy timeout is shorter than a round trip to the leader: raise it";
     }
-    if (l->db->state != DB_IS_GOOD || l->db->displaced || (!is_next && lease_could_use_lock(l))) {
+    if (l->db->state != DB_IS_GOOD || l->db->files.displaced || (!is_next && lease_could_use_lock(l))) {
         return db_why_busy(l->db, text);
     }
-    return l->db->owner == DB_FOR_WAL_RESTART ? "this node is restarting the WAL"
+    return l->db->use.owner == DB_FOR_WAL_RESTART ? "this node is restarting the WAL"
                                               : "this node's replica lags behind";
 }
 
@@ -205,7 +205,7 @@ static bool is_hopeless_guess(const struct turn *t, const struct lease *l)
 /* min-free gives no warning if it is 0, or if the limit is a quota. */
 static bool awaits_room(const struct db *db)
 {
-    return db->node->disk_is_full || (db->disk_full && db->applied.txid < db->fsm.txid);
+    return db->node->disk_is_full || (db->pending.disk_full && db->applied.txid < db->fsm.txid);
 }
 
 void turn_refuse_as_busy(struct turn *t, struct db *db, uint64_t txid)
@@ -282,7 +282,7 @@ bool turn_may_queue(struct turn *t, struct lease *l)
         turn_refuse(t, FLO_SHUTDOWN, 0, "this node is draining");
     } else if (n->upkeep->disk_low) {
         refuse(t, l->db, FLO_FULL, 0, DISK_IS_FULL);
-    } else if (t->fresh && l->db->wal_bouncing && lease_still_ms(l) < HANGS_MS) {
+    } else if (t->fresh && l->db->checkpoint.restart == WAL_BOUNCES && lease_still_ms(l) < HANGS_MS) {
         turn_refuse(t, FLO_STALE, 0, "the WAL is being restarted");
     } else if (t->if_free &&
                (!n->view.ready || (l->db->state != DB_IS_GOOD && !db_is_waking(l->db)))) {

@@ -102,7 +102,7 @@ void commit_next(struct db *db)
 
 bool is_current(const struct db *db)
 {
-    return db_is_idle(db) && db->pending_head == NULL &&
+    return db_is_idle(db) && db->pending.head == NULL &&
            db->applied.txid == db->fsm.txid;
 }
 

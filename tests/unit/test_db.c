@@ -42,7 +42,7 @@ static void test_snapshot_during_apply(void **state)
     struct fixture *f = *state;
 
     commit_first(f->db);
-    assert_int_equal(f->db->owner, DB_FOR_APPLY);
+    assert_int_equal(f->db->use.owner, DB_FOR_APPLY);
     db_restored(f->db, (struct position){5, 0x1234}, 1, 4096);
     run_all(f->db);
     assert_int_equal(f->db->state, DB_IS_DESYNCED);
@@ -151,7 +151,7 @@ static void test_a_whole_log_may_wait(void **state)
     f->n->settings.replica_queue_bytes = f->n->settings.max_transaction_bytes = 1;
     f->n->settings.snapshot_bytes = 1 << 20;
     commit_first(f->db);
-    while (f->db->pending_bytes < 7 << 20) {
+    while (f->db->pending.bytes < 7 << 20) {
         struct txn_builder b;
 
         make_long(f->db, f->db->fsm, &b);
@@ -208,7 +208,7 @@ static void test_snapshot_of_another_content(void **state)
     db_restored(f->db, (struct position){1, 0x1234}, 1, 4096);
     assert_int_equal(f->db->state, DB_IS_DESYNCED);
     assert_string_equal(f->db->why, "diverged");
-    assert_true(f->db->strayed);
+    assert_true(f->db->entry.strayed);
 }
 
 /* The log has another transaction of the replica's txid, or goes on from another one: what this
@@ -241,12 +241,12 @@ static void test_contradicted_by_the_log(void **state)
         commit_record(f->db, &rec, b.records[0].data, b.records[0].len);
         run_all(f->db);
         assert_int_equal(f->db->state, DB_IS_DESYNCED);
-        assert_true(f->db->strayed);
+        assert_true(f->db->entry.strayed);
         txn_builder_close(&b);
         f->db->state = DB_IS_GOOD; /* as if it had been repaired */
         f->db->fsm = f->db->applied;
         db_moved(f->db);
-        assert_false(f->db->strayed);
+        assert_false(f->db->entry.strayed);
     }
 }
 
@@ -268,7 +268,7 @@ static void test_page_that_cannot_be_unpacked(void **state)
     run_all(f->db);
     assert_int_equal(f->db->state, DB_IS_DESYNCED);
     assert_string_equal(f->db->why, "diverged");
-    assert_false(f->db->strayed); /* it was at the right place */
+    assert_false(f->db->entry.strayed); /* it was at the right place */
     txn_builder_close(&b);
 }
 
@@ -378,7 +378,7 @@ static void test_resync_to_an_earlier_transaction(void **state)
     db_moved(f->db);
     assert_true(is_current(f->db));
     commit_next(f->db);
-    assert_int_equal(f->db->owner, DB_FOR_APPLY);
+    assert_int_equal(f->db->use.owner, DB_FOR_APPLY);
 }
 
 /* Another node is there, in this state of health. */
@@ -434,7 +434,7 @@ static void test_slow_backup(void **state)
                                   &woken, &b),
                      FLO_OK);
     run_all(f->db);
-    assert_int_equal(f->db->n_readers, 1);
+    assert_int_equal(f->db->use.n_readers, 1);
     woken = 0;
     f->loop.time += VIEW_GRACE_MS + 1;
     backup_tick(f->n);
@@ -444,7 +444,7 @@ static void test_slow_backup(void **state)
     assert_int_equal(woken, 1);
     assert_int_equal(backup_read(b, &woken, 1), -1);
     assert_true(fake_worker_run(&f->n->background) && fake_worker_end(&f->n->background));
-    assert_int_equal(f->db->n_readers, 0);
+    assert_int_equal(f->db->use.n_readers, 0);
     backup_end(b);
 }
 

@@ -43,7 +43,7 @@ static void test_committed_while_closed(void **state)
     assert_int_equal(f->db->state, DB_IS_GOOD);
     assert_true(is_current(f->db));
     assert_int_equal(f->db->applied.txid, 4);
-    assert_int_equal(f->db->pending_bytes, 0);
+    assert_int_equal(f->db->pending.bytes, 0);
 }
 
 /* What a client brought to the files itself meanwhile is not applied twice. */
@@ -83,10 +83,10 @@ static void test_bounded_while_closed(void **state)
     commit_first(f->db);
     close_files(f->db);
     for (int i = 0; i < 40000 && !dropped; i++) {
-        size_t before = f->db->pending_bytes;
+        size_t before = f->db->pending.bytes;
         commit_next(f->db);
-        assert_in_range(f->db->pending_bytes, 0, most);
-        dropped = f->db->pending_bytes < before;
+        assert_in_range(f->db->pending.bytes, 0, most);
+        dropped = f->db->pending.bytes < before;
     }
     assert_true(dropped);
     commit_next(f->db);
@@ -145,7 +145,7 @@ static void test_no_view_while_closed(void **state)
     held_view_open(&h, f->db, UINT32_MAX, view_opened);
     run_all(f->db);
     assert_int_equal(h.rc, FLO_DESYNCED);
-    assert_int_equal(f->db->n_readers, 0);
+    assert_int_equal(f->db->use.n_readers, 0);
 }
 
 int main(void)

@@ -164,13 +164,13 @@ static void test_removed_files_are_put_back(void **state)
     for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
         snprintf(command, sizeof command, "cd %s && %s", f->dir, commands[i]);
         assert_int_equal(system(command), 0);
-        db->look_at = 0;
+        db->files.look_at = 0;
         db_retry(db);
         run_all(db);
-        assert_true(db->displaced);
+        assert_true(db->files.displaced);
         db_retry(db);
         run_all(db);
-        assert_false(db->displaced);
+        assert_false(db->files.displaced);
         assert_int_equal(db->state, DB_IS_GOOD);
         assert_true(position_equal(db->applied, p));
         assert_true(replica_in_place(&db->replica));
@@ -200,10 +200,10 @@ static void test_overwritten_files(void **state)
         snprintf(command, sizeof command, "cd %s && %s", f->dir, commands[i]);
         assert_int_equal(system(command), 0);
         for (int ticks = 0; ticks < 5; ticks++) {
-            db->look_at = db->written_at = 0;
+            db->files.look_at = db->files.written_at = 0;
             db_retry(db);
             run_all(db);
-            noticed |= db->overwritten;
+            noticed |= db->files.overwritten;
         }
         assert_int_equal(noticed, i > 0);
         assert_int_equal(db->state, DB_IS_GOOD);

@@ -34,12 +34,12 @@ static bool situation(unsigned number)
     static struct db_record record;
 
     db.state = next_digit(&number, STATES);
-    db.owner = next_digit(&number, DB_OWNERS);
-    db.n_readers = next_digit(&number, 3);
-    db.checkpointing = db.n_readers == 2;
-    db.pending_head = next_digit(&number, 2) != 0 ? &record : NULL;
-    db.displaced = next_digit(&number, 2) != 0;
-    db.resting = next_digit(&number, 2) != 0;
+    db.use.owner = next_digit(&number, DB_OWNERS);
+    db.use.n_readers = next_digit(&number, 3);
+    db.use.checkpointing = db.use.n_readers == 2;
+    db.pending.head = next_digit(&number, 2) != 0 ? &record : NULL;
+    db.files.displaced = next_digit(&number, 2) != 0;
+    db.rest.is_due = next_digit(&number, 2) != 0;
     return number == 0;
 }
 
@@ -85,15 +85,15 @@ static void test_one_owner(void **state)
         unsigned granted = 0;
 
         for (unsigned i = 0; situation(i); i++) {
-            enum db_owner before = db.owner;
+            enum db_owner before = db.use.owner;
             bool may = db_may_claim(&db, reason);
 
             assert_int_equal(db_claim(&db, reason), may);
-            assert_int_equal(db.owner, may ? reason : before);
+            assert_int_equal(db.use.owner, may ? reason : before);
             if (may) {
                 assert_int_equal(before, DB_NOBODY);
                 db_done(&db, reason);
-                assert_int_equal(db.owner, DB_NOBODY);
+                assert_int_equal(db.use.owner, DB_NOBODY);
                 granted++;
             }
         }
@@ -106,10 +106,10 @@ static void test_writer(void **state)
 {
     (void)state;
     for (unsigned i = 0; situation(i); i++) {
-        bool idle = db.state == DB_IS_GOOD && db.owner == DB_NOBODY;
+        bool idle = db.state == DB_IS_GOOD && db.use.owner == DB_NOBODY;
 
         assert_int_equal(db_is_idle(&db), idle);
-        assert_int_equal(db_may_claim(&db, DB_FOR_WRITER), idle && db.pending_head == NULL);
+        assert_int_equal(db_may_claim(&db, DB_FOR_WRITER), idle && db.pending.head == NULL);
     }
 }
 
@@ -119,9 +119,9 @@ static void test_apply_and_removed_files(void **state)
     (void)state;
     for (unsigned i = 0; situation(i); i++) {
         if (db_is_idle(&db)) {
-            assert_int_equal(db_may_claim(&db, DB_FOR_APPLY), !db.displaced);
-            assert_int_equal(db_may_claim(&db, DB_FOR_REST), !db.displaced && db.n_readers == 0);
-            assert_int_equal(db_may_claim(&db, DB_FOR_RESTORE), db.n_readers == 0);
+            assert_int_equal(db_may_claim(&db, DB_FOR_APPLY), !db.files.displaced);
+            assert_int_equal(db_may_claim(&db, DB_FOR_REST), !db.files.displaced && db.use.n_readers == 0);
+            assert_int_equal(db_may_claim(&db, DB_FOR_RESTORE), db.use.n_readers == 0);
         }
     }
 }
@@ -133,12 +133,12 @@ static void test_files_stay_under_readers(void **state)
     (void)state;
     for (unsigned i = 0; situation(i); i++) {
         for (enum db_owner reason = DB_FOR_WRITER; reason < DB_OWNERS; reason++) {
-            assert_false(replaces_files(reason) && db.n_readers > 0 && db_may_claim(&db, reason));
+            assert_false(replaces_files(reason) && db.use.n_readers > 0 && db_may_claim(&db, reason));
         }
         assert_true(db_may_read(&db, DB_READER_VIEW));
         for (enum db_reader kind = DB_READER_SYNC; kind < DB_READERS; kind++) {
             assert_false(db_may_read(&db, kind) &&
-                         (replaces_files(db.owner) || db.state != DB_IS_GOOD));
+                         (replaces_files(db.use.owner) || db.state != DB_IS_GOOD));
         }
     }
 }
@@ -148,7 +148,7 @@ static void test_log_gets_the_newest(void **state)
 {
     (void)state;
     for (unsigned i = 0; situation(i); i++) {
-        if (db.pending_head != NULL) {
+        if (db.pending.head != NULL) {
             assert_false(db_may_claim(&db, DB_FOR_SEED));
             assert_false(db_may_claim(&db, DB_FOR_LOG_RESET));
         }
@@ -178,14 +178,14 @@ static void test_one_checkpoint(void **state)
 {
     (void)state;
     for (unsigned i = 0; situation(i); i++) {
-        bool busy = db.checkpointing || db.owner == DB_FOR_WAL_RESTART;
-        bool may = db.state == DB_IS_GOOD && !replaces_files(db.owner) && !busy;
+        bool busy = db.use.checkpointing || db.use.owner == DB_FOR_WAL_RESTART;
+        bool may = db.state == DB_IS_GOOD && !replaces_files(db.use.owner) && !busy;
 
         assert_int_equal(db_may_read(&db, DB_READER_SYNC), may);
         assert_int_equal(db_may_read(&db, DB_READER_PAGE_CHECK), may);
-        assert_int_equal(db_may_read(&db, DB_READER_CHECKPOINT), may && !db.resting);
+        assert_int_equal(db_may_read(&db, DB_READER_CHECKPOINT), may && !db.rest.is_due);
         assert_int_equal(db_may_claim(&db, DB_FOR_WAL_RESTART),
-                         db_is_idle(&db) && !busy && !db.resting);
+                         db_is_idle(&db) && !busy && !db.rest.is_due);
     }
 }
 

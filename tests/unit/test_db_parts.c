@@ -47,7 +47,7 @@ static void test_replay_of_a_part(void **state)
     for (int open = 0; open <= 1; open++) {
         close_files(f->db);
         f->db->applied = (struct position){0};
-        f->db->pending_txid = 0;
+        f->db->pending.txid = 0;
         f->db->fsm = before;
         if (open) {
             open_files(f->db);
@@ -94,7 +94,7 @@ static void test_rest_does_not_wait_for_ever(void **state)
     begin_long(f, &b);
     db_rest(f->db);
     assert_int_equal(f->db->state, DB_IS_GOOD);
-    f->db->rest_at -= 10000;
+    f->db->rest.since -= 10000;
     close_files(f->db);
     txn_builder_close(&b);
 }
@@ -222,7 +222,7 @@ static void test_manifest_replaces_a_rival(void **state)
     f->n->members->node = f->n->upkeep->node = f->n;
     fsm_init(f->n);
     assert_int_equal(f->n->fsm.restore(&f->n->fsm, &(struct raft_buffer){out.data, out.len}), 0);
-    assert_true(old->dropped);
+    assert_true(db_is_dropped(old));
     end_db(old);
     f->db = db_find(f->n, "app");
     assert_int_equal(db_life(f->db).term, 3);

@@ -34,12 +34,12 @@ static size_t ring_bytes(const struct db *db)
     size_t sum = 0;
     unsigned n = 0;
 
-    for (struct db_record *r = db->ring_head; r != NULL; r = r->next) {
+    for (struct db_record *r = db->ring.head; r != NULL; r = r->next) {
         sum += sizeof *r + r->n;
         n++;
     }
-    assert_int_equal(db->ring_bytes, sum);
-    assert_int_equal(db->ring_n, n);
+    assert_int_equal(db->ring.bytes, sum);
+    assert_int_equal(db->ring.n, n);
     return sum;
 }
 
@@ -83,10 +83,10 @@ static void test_ring_reaches(void **state)
     assert_int_equal(reaches(db, 3), DB_RING_MAX);
     commit_bytes(db, 10, 0, 1);
     /* Of transaction 4 only the second half is left. */
-    assert_int_equal(db->ring_head->txid, 4);
-    assert_int_equal(db->ring_n, DB_RING_MAX);
+    assert_int_equal(db->ring.head->txid, 4);
+    assert_int_equal(db->ring.n, DB_RING_MAX);
     assert_int_equal(reaches(db, 3), 999);
-    assert_int_equal(reaches(db, db->ring_head->txid), DB_RING_MAX - 1);
+    assert_int_equal(reaches(db, db->ring.head->txid), DB_RING_MAX - 1);
 }
 
 /* The rings of all databases have one bound; who has most gives, so what a

@@ -92,7 +92,7 @@ static int tear_down(void **state)
     }
     run_all(w.f->db);
     assert_int_equal(w.f->n->n_waiting, 0);
-    assert_int_equal(w.f->db->owner, DB_NOBODY);
+    assert_int_equal(w.f->db->use.owner, DB_NOBODY);
     return teardown(state);
 }
 
@@ -514,7 +514,7 @@ static void the_wal_is_restarted_after_the_transaction_whose_lock_lingers(void *
     n->background_running = true;
     release(0, 20);
     assert_true(fake_worker_run(&n->background) && fake_worker_end(&n->background));
-    assert_int_equal(db->owner, DB_NOBODY);
+    assert_int_equal(db->use.owner, DB_NOBODY);
     ask(0, PATIENT_MS);
     assert_true(db->wal_frames >= CHECKPOINT_FRAMES);
     release(0, 0);

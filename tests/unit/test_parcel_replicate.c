@@ -225,7 +225,7 @@ int replica_sync(struct replica *r)
     const struct db *db = (const struct db *)((char *)r - offsetof(struct db, replica));
 
     assert_true(size_at(db->node->settings.id) > 0);
-    assert_true(db->n_readers > 0);
+    assert_true(db->use.n_readers > 0);
     w->replica_syncs++;
     return w->replica_sync_rc;
 }
@@ -1125,7 +1125,7 @@ static void test_deleted_after_sync(void **state)
     w->replica_sync_rc = FLO_OK;
     pass(2000);
     assert_int_equal(size_at(2), -1);
-    assert_int_equal(w->db[2].n_readers, 0);
+    assert_int_equal(w->db[2].use.n_readers, 0);
     assert_null(node(2)->parcels->list);
 }
 
@@ -1135,11 +1135,11 @@ static void test_stopped_before_it_is_deleted(void **state)
     (void)state;
     give_all();
     decide_all(COMMIT_ID);
-    while (w->db[2].n_readers == 0) {
+    while (w->db[2].use.n_readers == 0) {
         tick(20);
     }
     stop_node(2);
-    assert_int_equal(w->db[2].n_readers, 0);
+    assert_int_equal(w->db[2].use.n_readers, 0);
     assert_int_equal(size_at(2), -1);
     assert_int_equal(parcels_start(node(2)), FLO_OK);
 }

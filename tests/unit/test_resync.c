@@ -121,7 +121,7 @@ void log_event(enum log_level level, const char *event, const char *fmt, ...)
 
 struct db *db_find(struct node *n, const char *name)
 {
-    return n->dbs != NULL && !n->dbs->dropped &&
+    return n->dbs != NULL && !db_is_dropped(n->dbs) &&
                    strcmp(name, n->dbs->name) == 0
                ? n->dbs
                : NULL;
@@ -442,8 +442,8 @@ static bool all_idle(void)
     bool idle = possible() == 0;
 
     for (uint32_t id = 1; id <= NODES; id++) {
-        idle = idle && resync_idle(&w->host[id].node) && w->db[id].n_readers == 0 &&
-               w->db[id].resync == NULL;
+        idle = idle && resync_idle(&w->host[id].node) && w->db[id].use.n_readers == 0 &&
+               w->db[id].resync.target == NULL;
     }
     return idle;
 }
@@ -1100,13 +1100,13 @@ static void waits_for_a_source(void **state)
     (void)state;
     one_diverged(20);
     is_desynced(3);
-    w->db[3].resync_after = UINT64_MAX;
+    w->db[3].resync.after = UINT64_MAX;
     set_link(1, 2, false);
     run_steps(200);
     assert_int_equal(w->db[2].state, DB_IS_DESYNCED);
     assert_int_equal(w->host[2].node.resync_stats.started, 0);
     set_link(1, 2, true);
-    w->db[3].resync_after = 0;
+    w->db[3].resync.after = 0;
     run_until(settled);
     assert_same(1, 2);
 }
@@ -1137,10 +1137,10 @@ static void waits_for_the_replica(void **state)
 
     (void)state;
     one_diverged(20);
-    db->owner = DB_FOR_WRITER; /* since before it was desynced */
+    db->use.owner = DB_FOR_WRITER; /* since before it was desynced */
     tick(20);
     assert_int_equal(db->state, DB_IS_DESYNCED);
-    db->owner = DB_FOR_APPLY;
+    db->use.owner = DB_FOR_APPLY;
     tick(20);
     assert_int_equal(db->state, DB_IS_DESYNCED);
     db_done(db, DB_FOR_APPLY);
@@ -1176,7 +1176,7 @@ static void force_ends_the_pause(void **state)
     one_diverged(20);
     report();
     begun = w->now;
-    w->db[2].resync_after = begun + 60000;
+    w->db[2].resync.after = begun + 60000;
     resync_force(&w->host[2].node, "forced");
     run_until(settled);
     assert_in_range(w->now, begun, begun + 10000);
@@ -1290,7 +1290,7 @@ static void closed_at_each_step(void **state)
         run_steps(k);
         resync_db_close(&w->db[who]);
         w->db[who].state = DB_IS_DROPPED;
-        w->db[who].dropped = true;
+        w->db[who].removal.stage = REMOVAL_OVER;
         run_until(all_idle);
         assert_int_not_equal(newest(3 - who)->rc, FLO_TIMEOUT);
         if (who == 1) {
@@ -1311,7 +1311,7 @@ static void source_desynced(void **state)
         step();
     }
     w->db[1].state = DB_IS_DESYNCED;
-    w->db[1].resync_after = UINT64_MAX;
+    w->db[1].resync.after = UINT64_MAX;
     tick(20);
     assert_int_equal(newest(1)->rc, FLO_DESYNCED);
     while (w->db[2].state != DB_IS_GOOD) {
@@ -1474,10 +1474,10 @@ static void scrub_closed_at_each_step(void **state)
         scrubbed(4096, 150);
         tick(1000);
         run_steps(k);
-        in_the_middle += w->db[1].n_readers > 0 ? 1 : 0;
+        in_the_middle += w->db[1].use.n_readers > 0 ? 1 : 0;
         resync_db_close(&w->db[1]);
         w->db[1].state = DB_IS_DROPPED;
-        w->db[1].dropped = true;
+        w->db[1].removal.stage = REMOVAL_OVER;
         run_until(all_idle);
         assert_null(w->host[1].node.scrub->view.impl);
     }
@@ -1537,7 +1537,7 @@ static void a_waiting_user_shortens_the_pause(void **state)
 {
     (void)state;
     one_empty(4096, 10);
-    w->db[2].resync_after = UINT64_MAX;
+    w->db[2].resync.after = UINT64_MAX;
     tick(RESYNC_RETRY_MS);
     assert_int_equal(w->db[2].state, DB_IS_DESYNCED);
     resync_hurry(&w->db[2]);
@@ -1558,7 +1558,7 @@ static void stalled_target(void **state)
         step();
     }
     run_steps(100);
-    assert_true(w->db[1].n_readers > 0);
+    assert_true(w->db[1].use.n_readers > 0);
     w->faults_left = 0;
     w->in_flight = 0;
     tick(RESYNC_STALL_MS);

@@ -55,7 +55,7 @@ static bool is_filled(const struct db *db)
 
 bool db_reopen_if_filled(struct db *db)
 {
-    if (!db->node->settings.adopt || db->displaced || !is_filled(db)) {
+    if (!db->node->settings.adopt || db->files.displaced || !is_filled(db)) {
         return false;
     }
     db_reopen(db);
@@ -66,11 +66,11 @@ bool db_want_file(struct db *db)
 {
     bool was_filled = is_filled(db);
 
-    db->is_wanted = was_filled || db->state == DB_IS_OPENING;
+    db->opening.is_wanted = was_filled || db->state == DB_IS_OPENING;
     if (was_filled) {
         (void)db_reopen_if_filled(db);
     }
-    return was_filled || db->unfinished != NULL;
+    return was_filled || db->opening.unfinished != NULL;
 }
 
 static uint64_t inode_at(const struct node *n, const char *name)
@@ -89,7 +89,7 @@ bool db_holds_file(const struct node *n, const char *name)
         bool is_open = db->state != DB_IS_OPENING && db->state != DB_IS_CLOSED;
 
         /* On another file system the same number is another file, which is still in its place. */
-        if (is_open && db->inode == inode && (db->dropped || inode_at(n, db->name) != inode)) {
+        if (is_open && db->inode == inode && (db_is_dropped(db) || inode_at(n, db->name) != inode)) {
             return true;
         }
     }

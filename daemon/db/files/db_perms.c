@@ -194,10 +194,10 @@ struct perms_step *perms_step_new(struct db *db)
 
     s->index = e != nullptr ? e->index : 0;
     s->db = db;
-    s->asked = db->perms_asked;
+    s->asked = db->perms.asked;
     snprintf(s->value, sizeof s->value, "%s", value_for(db->node, db->name));
     memcpy(s->wish, s->value, sizeof s->wish);
-    db->n_perms_steps++;
+    db->perms.n_steps++;
     return s;
 }
 
@@ -206,16 +206,16 @@ void perms_step_end(struct perms_step *s)
     struct db *db = s->db;
     int rc = FLO_OK;
 
-    db->n_perms_steps--;
-    db->perms_are_proposed = false;
+    db->perms.n_steps--;
+    db->perms.are_proposed = false;
     if (s->file != 0 && s->value[0] != '\0' && db->row != nullptr && !db->node->closing) {
         if (!is_same(s->wish, s->value)) {
             rc = is_same(s->value, value_for(db->node, db->name))
                      ? registry_propose(db->node, KEY(LIVE, db->name), s->wish)
                      : FLO_BUSY;
         }
-        db->perms_asked = s->asked;
-        db->perms_are_proposed = rc == FLO_BUSY || rc == FLO_NOTLEADER;
+        db->perms.asked = s->asked;
+        db->perms.are_proposed = rc == FLO_BUSY || rc == FLO_NOTLEADER;
         db->row->perms_file = s->file;
         db->row->perms_value = rc == FLO_VERSION ? AWAITS_UPGRADE : text_hash(s->value);
     }
@@ -269,8 +269,8 @@ bool db_perms_are_due(const struct node *n, const struct db_row *row)
 
 void db_follow_perms(struct db *db)
 {
-    if (db->perms_version != db->node->registry->version && has_files(db)) {
-        db->perms_version = db->node->registry->version;
+    if (db->perms.version != db->node->registry->version && has_files(db)) {
+        db->perms.version = db->node->registry->version;
         if (db_perms_are_due(db->node, db->row)) {
             post_step(db);
         }
@@ -279,7 +279,7 @@ void db_follow_perms(struct db *db)
 
 void db_perms_seen(struct db *db, uint64_t hash)
 {
-    if (has_files(db) && db->node->replayed && db->n_perms_steps == 0 && hash != 0 &&
+    if (has_files(db) && db->node->replayed && db->perms.n_steps == 0 && hash != 0 &&
         (hash != db->row->perms_file || db_perms_are_due(db->node, db->row))) {
         post_step(db);
     }
@@ -288,7 +288,7 @@ void db_perms_seen(struct db *db, uint64_t hash)
 bool db_perms_are_pending(struct db *db)
 {
     db_follow_perms(db);
-    return db->n_perms_steps > 0 || db->perms_are_proposed;
+    return db->perms.n_steps > 0 || db->perms.are_proposed;
 }
 
 void dbs_perms_tick(struct node *n)
@@ -298,7 +298,7 @@ void dbs_perms_tick(struct node *n)
 
     for (struct db *db = n->dbs; db != nullptr; db = db->next) {
         db_follow_perms(db);
-        if (db->perms_are_proposed && db->n_perms_steps == 0 && has_files(db) && n->view.ready) {
+        if (db->perms.are_proposed && db->perms.n_steps == 0 && has_files(db) && n->view.ready) {
             post_step(db);
         }
     }
@@ -328,7 +328,7 @@ static void note_overtaken(struct node *n, const struct db_row *row)
     uint64_t hash = n->replayed && row->perms_file != 0 ? file_hash(n, row->name) : 0;
     struct overtaken *o;
 
-    if (hash == 0 || (hash == row->perms_file && (row->db == nullptr || !row->db->perms_are_proposed)) ||
+    if (hash == 0 || (hash == row->perms_file && (row->db == nullptr || !row->db->perms.are_proposed)) ||
         name_list_find(&n->catalog->overtaken, row->name) != nullptr) {
         return;
     }

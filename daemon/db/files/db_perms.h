@@ -17,7 +17,16 @@
 #ifndef FLOTILLA_DB_PERMS_H
 #define FLOTILLA_DB_PERMS_H
 
-#include "daemon/db/db.h"
+#include "lib/format/posfile.h"
+#include "daemon/db/catalog.h"
+
+struct db_perms
+{
+    uint64_t version; /* the registry's, when it was last looked at */
+    struct pos_perms asked;
+    unsigned n_steps;
+    bool are_proposed;
+};
 
 /* One comparison of file and registry. The caller's job runs it on the database's worker; perms_step_end frees it. */
 struct perms_step *perms_step_new(struct db *db);

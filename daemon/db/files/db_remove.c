@@ -86,7 +86,7 @@ int db_open_files(struct db *db, const struct db_job *j)
         return FLO_EXISTS;
     }
     perms_step_make_file(j->perms);
-    rc = replica_open_guarded(&db->replica, dir, db->name, OPEN_WAIT_MS, &db->guard);
+    rc = replica_open_guarded(&db->replica, dir, db->name, OPEN_WAIT_MS, &db->sleep.guard);
     if (rc == FLO_OK && there.index != 0 && (there.index < db->created || is_rival) && db->created_exact) {
         db->replica.has_lost_commits = strayed;
         db->replica.foreign |= strayed || replica_is_copy(dir, db->name);
@@ -110,7 +110,7 @@ const struct db *db_leaving(const struct node *n, const char *name)
 {
     const struct db *db = n->dbs;
 
-    while (db != NULL && !(db->leaving && strcmp(db->name, name) == 0)) {
+    while (db != NULL && !(db_is_leaving(db) && strcmp(db->name, name) == 0)) {
         db = db->next;
     }
     return db;
@@ -118,17 +118,30 @@ const struct db *db_leaving(const struct node *n, const char *name)
 
 /* ---- Removing -------------------------------------------------------------------- */
 
+void removal_enter(struct db_removal *r, enum removal_stage stage)
+{
+    static const unsigned moves[] = {
+        [REMOVAL_NONE] = 1u << REMOVAL_OVER,
+        [REMOVAL_OVER] = 1u << REMOVAL_WAITS,
+        [REMOVAL_WAITS] = 1u << REMOVAL_RUNS,
+        [REMOVAL_RUNS] = 1u << REMOVAL_WAITS | 1u << REMOVAL_OVER,
+    };
+
+    assert(moves[r->stage] >> stage & 1);
+    r->stage = stage;
+}
+
 static int discard(struct db_job *j)
 {
     struct replica *r = &j->db->replica;
 
-    if (j->db->keeps_files && replica_in_place(r)) {
+    if (j->db->removal.keeps_files && replica_in_place(r)) {
         int rc = replica_keep_files(j->db->node->settings.dir, r->name, j->kept, sizeof j->kept);
 
         return rc == FLO_OK || rc == FLO_NOTFOUND ? replica_unlink(r) : rc;
     }
     r->has_lost_commits = j->strayed;
-    r->foreign |= j->strayed || j->db->keeps_files; /* it is set aside, too */
+    r->foreign |= j->strayed || j->db->removal.keeps_files; /* it is set aside, too */
     return replica_discard(r, j->kept, sizeof j->kept);
 }
 
@@ -144,10 +157,10 @@ static int remove_closed(struct db_job *j)
     if (j->repeats ? !db_has_own_files(db) : obstacle != NULL && !db_has_position_file(dir, db->name)) {
         return FLO_OK;
     }
-    if (db->keeps_content || obstacle == db_is_folder || obstacle == db_is_link) {
+    if (db->removal.kind == REMOVE_OWN_ONLY || obstacle == db_is_folder || obstacle == db_is_link) {
         return replica_disown(r, dir, db->name);
     }
-    if (db->unknown && !j->strayed) {
+    if (db->removal.kind == REMOVE_UNKNOWN && !j->strayed) {
         return replica_clear(r, dir, db->name, node->identity, j->kept, sizeof j->kept);
     }
     if (db->created != 0 &&
@@ -167,7 +180,7 @@ static void remove_run(struct job *job)
 {
     struct db_job *j = (struct db_job *)job;
 
-    replica_guard_release(&j->db->guard);
+    replica_guard_release(&j->db->sleep.guard);
     j->rc = j->db->replica.impl != NULL ? discard(j) : remove_closed(j);
 }
 
@@ -177,16 +190,15 @@ static void remove_done(struct job *job)
     struct db *db = j->db;
     int rc = j->rc;
 
-    db->removing = false;
-    log_kept(db, j->kept, db->keeps_files || db->replica.was_damaged, j->strayed);
+    removal_enter(&db->removal, rc == FLO_OK ? REMOVAL_OVER : REMOVAL_WAITS);
+    log_kept(db, j->kept, db->removal.keeps_files || db->replica.was_damaged, j->strayed);
     new_files_see_kept(db->node->new_files, j->kept);
     free(j);
     if (rc == FLO_OK) {
-        db->leaving = false;
-        if (!db->unknown) {
+        if (db->removal.kind == REMOVE_DROPPED) {
             log_info("database_removed", "db=%s", log_db(db->name));
         }
-        if (db->has_leftovers && !db->node->closing) {
+        if (db->removal.has_leftovers && !db->node->closing) {
             db_remove_left(db->node, db->name, false);
         }
         db->node->peers->tick_at = 0; /* the drop waits for this node's next report */
@@ -210,13 +222,12 @@ void db_remove_files(struct db *db, bool open)
 {
     struct db_job *j;
 
-    if (!db->leaving || db->removing || db->owner == DB_FOR_END ||
-        now(db) < db->retry_at) {
+    if (db->removal.stage != REMOVAL_WAITS || db->use.owner == DB_FOR_END || now(db) < db->retry_at) {
         return;
     }
-    db->removing = true;
+    removal_enter(&db->removal, REMOVAL_RUNS);
     j = db_job_new(db, remove_run, remove_done);
-    j->repeats = db->spares_copies = db_repeats_log(db);
+    j->repeats = db->removal.spares_copies = db_repeats_log(db);
     j->strayed = db_has_strayed(db);
     if (open && worker_idle(&db->worker) && db->replica.impl != NULL &&
         replica_look(&db->replica) == FILES_OURS) {
@@ -237,16 +248,15 @@ void db_remove_left(struct node *n, const char *name, bool keeps_content)
 
     for (db = n->dbs; db != NULL; db = db->next) {
         if (strcmp(db->name, name) == 0) {
-            db->has_leftovers |= db->spares_copies && !keeps_content;
-            is_in_use |= db->leaving || !db->has_leftovers;
+            db->removal.has_leftovers |= db->removal.spares_copies && !keeps_content;
+            is_in_use |= db_is_leaving(db) || !db->removal.has_leftovers;
         }
     }
     if (!is_in_use && db_new(n, name, &db) == FLO_OK) {
         log_info("database_unknown", "db=%s hint=%s", log_db(name),
                  log_quote("the cluster has no such database: leftovers of a dropped one are "
                            "removed, but a file that someone put here is kept"));
-        db->unknown = true;
-        db->keeps_content = keeps_content;
+        db->removal.kind = keeps_content ? REMOVE_OWN_ONLY : REMOVE_UNKNOWN;
         db_drop(db);
     }
 }

@@ -121,7 +121,7 @@ static bool is_gone_here(struct drop *d)
 {
     const struct db *db = d->node->dbs;
 
-    while (db != NULL && !(db->leaving && strcmp(db->name, d->name) == 0)) {
+    while (db != NULL && !(db_is_leaving(db) && strcmp(db->name, d->name) == 0)) {
         db = db->next;
     }
     return db == NULL && raft_last_applied(&d->node->raft) >= d->index;

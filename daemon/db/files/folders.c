@@ -77,7 +77,7 @@ static bool is_removing_files(const struct node *n)
 {
     const struct db *db = n->dbs;
 
-    while (db != NULL && !db->leaving) {
+    while (db != NULL && !db_is_leaving(db)) {
         db = db->next;
     }
     return db != NULL;

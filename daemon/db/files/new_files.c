@@ -161,7 +161,7 @@ static bool is_being_dropped(const struct node *n, const char *name)
 {
     const struct db *db = db_leaving(n, name);
 
-    return db != NULL && !db->unknown;
+    return db != NULL && db->removal.kind == REMOVE_DROPPED;
 }
 
 static void take_in(struct new_files *a, const struct sighting *s, bool replayed)
@@ -566,9 +566,9 @@ unsigned new_files_status(const struct new_files *a, struct file_status *out)
 
     for (const struct db *db = a->node->dbs; db != NULL && n < STATUS_FILES_MAX;
          db = db->next) {
-        if (db->seed != NULL || db->unfinished != NULL) {
-            show(db->name, db->unfinished != NULL
-                               ? db->unfinished
+        if (db->adoption.seed != NULL || db->opening.unfinished != NULL) {
+            show(db->name, db->opening.unfinished != NULL
+                               ? db->opening.unfinished
                                : "being adopted: its pages go to the other nodes",
                  (uint64_t)db->n_pages * db->page_size, &out[n++]);
         }
@@ -619,7 +619,7 @@ static bool is_hopeless(const struct new_files *a, const char *name, const struc
         return true;
     }
     if (row != NULL) {
-        const char *unfinished = row->db != NULL ? row->db->unfinished : NULL;
+        const char *unfinished = row->db != NULL ? row->db->opening.unfinished : NULL;
         int64_t changed_ms = (int64_t)st->st_ctim.tv_sec * 1000 + st->st_ctim.tv_nsec / 1000000;
 
         *state = unfinished != NULL ? unfinished : "its pages go to the other nodes";

@@ -68,7 +68,7 @@ static void proposed(struct proposal *p, int rc, uint64_t txid)
     if (rc == FLO_OK) {
         b->at = (struct position){b->part.head.txid, b->part.head.after};
         b->n_pages = b->part.head.n_pages;
-        b->db->sent_page_size = 0;
+        b->db->adoption.sent_page_size = 0;
     } else {
         b->at = (struct position){0}; /* what the log says */
         b->quiet_until = now(b->db) + RETRY_MS;
@@ -177,7 +177,7 @@ static bool may_make(const struct db_seed *b)
 /* Only over this node's own parts, and no transaction can change the page size. */
 static bool starts_over(const struct db *db)
 {
-    return db->sent_page_size == db->page_size && db->part_at == 0 && db_lacks_content(db);
+    return db->adoption.sent_page_size == db->page_size && db->adoption.part_at == 0 && db_lacks_content(db);
 }
 
 static void go_on(struct db_seed *b)
@@ -186,7 +186,7 @@ static void go_on(struct db_seed *b)
 
     if (b->has_changed && now(db) >= b->quiet_until) {
         if (b->has_sent) {
-            db->sent_page_size = db->page_size;
+            db->adoption.sent_page_size = db->page_size;
         }
         db_reopen(db); /* frees b */
         return;
@@ -213,7 +213,7 @@ bool db_lacks_content(const struct db *db)
 
 bool db_seed(struct db *db)
 {
-    struct db_seed *b = db->seed;
+    struct db_seed *b = db->adoption.seed;
 
     if (!db->node->settings.adopt || db->state != DB_IS_SUSPECT || !db_lacks_content(db)) {
         return false;
@@ -225,7 +225,7 @@ bool db_seed(struct db *db)
         }
         b->db = db;
         b->started_at = now(db);
-        db->seed = b;
+        db->adoption.seed = b;
         node_changed(db->node);
     }
     go_on(b);
@@ -234,7 +234,7 @@ bool db_seed(struct db *db)
 
 void db_seed_end(struct db *db)
 {
-    struct db_seed *b = db->seed;
+    struct db_seed *b = db->adoption.seed;
 
     if (b == NULL) {
         return;
@@ -244,7 +244,7 @@ void db_seed_end(struct db *db)
                  (unsigned long long)db->applied.txid, db->n_pages,
                  (unsigned long long)(now(db) - b->started_at));
     }
-    db->seed = NULL;
+    db->adoption.seed = NULL;
     if (b->proposal.active) {
         proposal_cancel(&b->proposal);
         txn_builder_close(&b->part);
@@ -258,10 +258,10 @@ void db_seed_end(struct db *db)
 
 bool db_is_durable_part(const struct db *db)
 {
-    return db->state == DB_IS_SUSPECT && db->seed != NULL && db->seed->synced;
+    return db->state == DB_IS_SUSPECT && db->adoption.seed != NULL && db->adoption.seed->synced;
 }
 
 bool db_is_coming(const struct db *db)
 {
-    return db->part_at != 0 && now(db) - db->part_at < COMING_MS;
+    return db->adoption.part_at != 0 && now(db) - db->adoption.part_at < COMING_MS;
 }

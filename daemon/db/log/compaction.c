@@ -270,7 +270,7 @@ static void sync_done(struct job *job)
 static bool gone(const struct upkeep_sync *s, const struct db *db)
 {
     return db == NULL || db->state == DB_IS_DROPPED || db->fsm.txid < s->txid ||
-           (db_needs_no_log(db) && !db->unsynced);
+           (db_needs_no_log(db) && !db->sleep.unsynced);
 }
 
 /* True if waiting would bring no more of the log into this replica. If no resync can replace the records
@@ -285,11 +285,12 @@ static bool has_no_use_for_log(const struct db *db)
     switch (db->state) {
         case DB_IS_DESYNCED:
         case DB_IS_RESYNCING:
-            return !db->keeps_log || (!db->is_intact && voters_connected(n, n->view.id) && !resync_is_possible(db));
+            return !db->lack.keeps_log ||
+                   (!db->lack.is_intact && voters_connected(n, n->view.id) && !resync_is_possible(db));
         case DB_IS_SUSPECT:
-            return db->owner == DB_NOBODY && db->pending_head == NULL && db->seed == NULL;
+            return db->use.owner == DB_NOBODY && db->pending.head == NULL && db->adoption.seed == NULL;
         case DB_IS_OPENING:
-            return db->has_later_files || log_tail_drops(db) || (db_cannot_open(db) && !has_entries(db));
+            return db->opening.has_later_files || log_tail_drops(db) || (db_cannot_open(db) && !has_entries(db));
         default:
             return false;
     }
@@ -306,7 +307,7 @@ static void sync_look(struct upkeep_sync *s)
     }
     row = catalog_find(n->catalog, s->name);
     db = row != NULL ? row->db : NULL;
-    if (gone(s, db) || s->txid <= db->held_txid || db_is_durable_part(db) || has_no_use_for_log(db)) {
+    if (gone(s, db) || s->txid <= db->lack.held_txid || db_is_durable_part(db) || has_no_use_for_log(db)) {
         s->state = SYNC_DONE;
         return;
     }

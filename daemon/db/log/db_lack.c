@@ -39,7 +39,7 @@ void db_synced(struct db *db, uint64_t txid)
     }
     row->needs_txid = 0;
     if (!parcels_are_awaited(db, txid)) {
-        db->keeps_log = false;
+        db->lack.keeps_log = false;
         catalog_set_pages(db->node->catalog, row, PAGES_HERE);
     }
 }
@@ -48,7 +48,7 @@ void db_held_synced(struct db *db, struct position at)
 {
     bool fits = at.txid != 0 && (at.txid != db->fsm.txid || at.checksum == db->fsm.checksum) && !db_has_strayed(db);
 
-    db->held_txid = fits ? at.txid : 0;
+    db->lack.held_txid = fits ? at.txid : 0;
     if (fits) {
         db_synced(db, at.txid);
     }
@@ -68,7 +68,7 @@ static void sync_done(struct job *job)
 
     db_read_end(db, DB_READER_SYNC);
     db->node->catalog->n_syncing--;
-    db->sync_at = j->rc == FLO_OK ? 0 : now(db) + RETRY_MS; /* checkpoint.c reports and mends that */
+    db->lack.sync_at = j->rc == FLO_OK ? 0 : now(db) + RETRY_MS; /* checkpoint.c reports and mends that */
     if (j->rc == FLO_OK && db->state == DB_IS_GOOD) {
         db_synced(db, j->identity.txid);
         node_tick_soon(db->node); /* tells the leader */
@@ -81,13 +81,13 @@ void db_sync_if_caught_up(struct db *db)
     struct catalog *c = db->node->catalog;
     struct db_job *j;
 
-    if (db->applied.txid < db->row->needs_txid || now(db) < db->sync_at || c->n_syncing == SYNCS_MAX ||
+    if (db->applied.txid < db->row->needs_txid || now(db) < db->lack.sync_at || c->n_syncing == SYNCS_MAX ||
         !db_may_read(db, DB_READER_SYNC)) {
         return;
     }
     j = db_job_new(db, sync_run, sync_done);
     j->identity = db->applied;
-    db->sync_at = UINT64_MAX;
+    db->lack.sync_at = UINT64_MAX;
     c->n_syncing++;
     db_read_begin(db, DB_READER_SYNC);
     worker_post(&db->node->background, &j->job);
@@ -126,12 +126,12 @@ static bool is_lost(const struct db *db, uint64_t since)
 
 bool db_has_no_supplier(const struct db *db)
 {
-    uint64_t sure_at = db->lost_since + LOST_MS;
+    uint64_t sure_at = db->lack.lost_since + LOST_MS;
 
     return (db->row->pages == PAGES_LOST && now(db) >= sure_at && is_lost(db, sure_at)) ||
            (db->state == DB_IS_SUSPECT && db_lacks_content(db) && !resync_has_source(db)) ||
            (db->scrub.unrepaired && db->scrub.found.has_failed_as_source) || log_tail_drops(db) ||
-           raft_guard_has(db->node->guard, db->drop);
+           raft_guard_has(db->node->guard, db->lack.drop);
 }
 
 /* The file that this node is sending has every part that the log can name. Until the log is replayed,
@@ -145,21 +145,21 @@ static bool is_adopting(const struct db *db)
 /* Files that cannot be opened rebuild nothing, whatever they hold. */
 static void look_at_files(struct db *db)
 {
-    if (db->unopened_since == 0 || !db_cannot_open(db) || db_lacks_content(db)) {
-        db->unopened_since = now(db);
+    if (db->lack.unopened_since == 0 || !db_cannot_open(db) || db_lacks_content(db)) {
+        db->lack.unopened_since = now(db);
     }
-    db->is_unopenable = now(db) - db->unopened_since >= UNOPENED_MS;
-    if (db->is_unopenable) {
+    db->lack.is_unopenable = now(db) - db->lack.unopened_since >= UNOPENED_MS;
+    if (db->lack.is_unopenable) {
         db_lack(db);
     }
 }
 
 static void look_at(struct db *db)
 {
-    enum row_pages pages = needs_repair(db) && !db->is_intact && is_lost(db, 0) ? PAGES_LOST : PAGES_LACKING;
+    enum row_pages pages = needs_repair(db) && !db->lack.is_intact && is_lost(db, 0) ? PAGES_LOST : PAGES_LACKING;
 
     if (db->row->pages != pages) {
-        db->lost_since = now(db);
+        db->lack.lost_since = now(db);
         catalog_set_pages(db->node->catalog, db->row, pages);
     }
     if (is_adopting(db)) {
@@ -190,14 +190,14 @@ static void open_for(struct node *n, const struct peer *p)
         struct db_row *row = p->dbs[i].health == DB_DESYNCED ? catalog_find(n->catalog, p->dbs[i].name) : NULL;
 
         if (row != NULL && !leader_offers(n, row)) {
-            db_find(n, row->name)->needed_until = uv_now(n->loop) + NEEDED_MS;
+            db_find(n, row->name)->lack.needed_until = uv_now(n->loop) + NEEDED_MS;
         }
     }
 }
 
 bool db_must_be_open(const struct db *db)
 {
-    return now(db) < db->needed_until || (db->row != NULL && db->row->needs_txid != 0);
+    return now(db) < db->lack.needed_until || (db->row != NULL && db->row->needs_txid != 0);
 }
 
 static bool is_only_source(const struct db *db)
@@ -217,18 +217,18 @@ static void look_whether_it_blocks(struct db *db)
 {
     const struct node *n = db->node;
     bool is_needed_here = db->row != NULL && (db->row->pages == PAGES_LACKING ||
-                          (n->lack.n_databases > 0 && n->upkeep->snapshot_waiting && db->held_txid < db->fsm.txid));
+                          (n->lack.n_databases > 0 && n->upkeep->snapshot_waiting && db->lack.held_txid < db->fsm.txid));
 
     if (db->state != DB_IS_OPENING || !voters_await_pages(n) || !(is_needed_here || is_only_source(db))) {
-        db->blocks_since = 0;
-    } else if (db->blocks_since == 0) {
-        db->blocks_since = now(db);
+        db->lack.blocks_since = 0;
+    } else if (db->lack.blocks_since == 0) {
+        db->lack.blocks_since = now(db);
     }
 }
 
 bool db_blocks_commits(const struct db *db)
 {
-    return db->blocks_since != 0 && now(db) - db->blocks_since >= BLOCKS_MS;
+    return db->lack.blocks_since != 0 && now(db) - db->lack.blocks_since >= BLOCKS_MS;
 }
 
 /* Ordinarily the log's replay decides what a suspect replica is. Here the replay waits for the replica. */
@@ -236,7 +236,7 @@ static void decide_suspect(struct db *db)
 {
     uint64_t txid;
 
-    if (!db_may_claim(db, DB_FOR_IDENTIFY) || db->pending_head != NULL || is_adopting(db)) {
+    if (!db_may_claim(db, DB_FOR_IDENTIFY) || db->pending.head != NULL || is_adopting(db)) {
         return;
     }
     txid = log_tail_find(db, db->applied.checksum);

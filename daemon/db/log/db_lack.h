@@ -9,9 +9,21 @@
 #ifndef FLOTILLA_DB_LACK_H
 #define FLOTILLA_DB_LACK_H
 
-#include "daemon/db/db.h"
+#include "daemon/db/catalog.h"
 
 #define LOST_MS 2000 /* reports must say so for this long before anything is given up */
+
+struct db_lack
+{
+    bool is_intact;          /* it is resynced only by order, so it keeps what is pending */
+    bool keeps_log;          /* it lacks pages only in memory: the log on the disk has them */
+    bool is_unopenable;      /* db_cannot_open has lasted */
+    struct log_place waived; /* the leader of that term needs no pages of it up to that index */
+    struct log_place drop;   /* the DROP that this node has proposed as leader */
+    uint64_t sync_at, lost_since, needed_until, unopened_since; /* uv_now() */
+    uint64_t held_txid;    /* OPENING: a client has the files, and they are on the disk up to there */
+    uint64_t blocks_since; /* see db_blocks_commits; 0: it does not */
+};
 
 /* The replica must be synced at the log's present position before this node counts again. */
 void db_lack(struct db *db);

@@ -30,7 +30,7 @@ static const char *obstacle(const struct node *n, const struct raft_arrival *a, 
     size_t left = n->catalog->rows.n - n->catalog->n_pages[PAGES_HERE];
 
     for (const struct db *db = n->dbs; db != NULL && left > 0; db = db->next) {
-        bool is_waived = db->waived.term == a->term && a->index <= db->waived.index;
+        bool is_waived = db->lack.waived.term == a->term && a->index <= db->lack.waived.index;
 
         if (db->row == NULL || db->row->pages == PAGES_HERE) {
             continue;
@@ -187,7 +187,7 @@ static void answered(struct peer_request *r, const struct wire_msg *m, int rc)
     if (g->asked.need.bytes != 0) {
         g->waived_parcels[g->n_waived++ % WIRE_PARTS_MAX] = g->asked.need.commit_id;
     } else if (row != NULL && row->db != NULL) {
-        row->db->waived = (struct log_place){m->result.txid, g->asked.need.term};
+        row->db->lack.waived = (struct log_place){m->result.txid, g->asked.need.term};
     }
     g->ask_at = 0;
 }
@@ -231,7 +231,7 @@ void gate_appended(struct node *n, const struct record *rec)
     struct log_place place = {raft_last_index(&n->raft), raft_current_term(&n->raft)};
 
     if (rec->kind == RECORD_DROP) {
-        db_find(n, rec->db)->drop = place;
+        db_find(n, rec->db)->lack.drop = place;
     }
     n->gate->counted_index = place.index;
     (void)parcels_name(n->parcels, rec, place); /* fails only for a parcel that is not here */

@@ -71,9 +71,9 @@ static void finish(struct log_reset *a, int rc)
     if (rc == FLO_OK) {
         log_warn("replica_adopted", "db=%s txid=%" PRIu64 " hint=%s", log_db(db->name),
                  a->end.txid, log_quote(a->why));
-        db->adopt_until = 0;
+        db->undecided.adopt_until = 0;
     }
-    db->resync_after = uv_now(db->node->loop) + (rc != FLO_OK ? RETRY_MS : 0);
+    db->resync.after = uv_now(db->node->loop) + (rc != FLO_OK ? RETRY_MS : 0);
     db_read_end(db, DB_READER_VIEW);
     free(a);
 }
@@ -186,14 +186,14 @@ static const char *reason(const struct db *db)
     if (db->state != DB_IS_SUSPECT) {
         return NULL;
     }
-    if (uv_now(n->loop) < db->adopt_until) {
+    if (uv_now(n->loop) < db->undecided.adopt_until) {
         return "as requested, this node's copy is now the database, and is sent to the others";
     }
     if (db_has_met_corruption(db)) {
         return NULL; /* the same damage on all nodes is still damage */
     }
-    if (n->view.id != n->settings.id || db_lacks(db) > 0 || db->copies[0] == '\0' ||
-        uv_now(n->loop) - db->copies_since < STEADY_MS) {
+    if (n->view.id != n->settings.id || db_lacks(db) > 0 || db->undecided.copies[0] == '\0' ||
+        uv_now(n->loop) - db->undecided.since < STEADY_MS) {
         return NULL;
     }
     db_copies_look(db, &c);
@@ -211,7 +211,7 @@ bool db_reset_log(struct db *db)
                           ? reason(db)
                           : NULL;
 
-    if (why != NULL && n->view.ready && uv_now(n->loop) >= db->resync_after &&
+    if (why != NULL && n->view.ready && uv_now(n->loop) >= db->resync.after &&
         db_claim(db, DB_FOR_LOG_RESET)) {
         start(db, ahead ? db->applied.txid : db->fsm.txid + 1, why);
     }
@@ -224,15 +224,15 @@ bool db_reset_log(struct db *db)
 static void tell(struct db *db, const struct db_copies *c)
 {
     uint64_t now = uv_now(db->node->loop);
-    char text[sizeof db->copies];
+    char text[sizeof db->undecided.copies];
 
     db_copies_text(c, text, sizeof text);
-    if (strcmp(text, db->copies) != 0) {
-        strcpy(db->copies, text);
-        db->copies_since = now;
-        db->copies_told = false;
-    } else if (!db->copies_told && now - db->copies_since > TELL_MS) {
-        db->copies_told = true;
+    if (strcmp(text, db->undecided.copies) != 0) {
+        strcpy(db->undecided.copies, text);
+        db->undecided.since = now;
+        db->undecided.is_told = false;
+    } else if (!db->undecided.is_told && now - db->undecided.since > TELL_MS) {
+        db->undecided.is_told = true;
         log_warn("replica_undecided", "db=%s copies=%s lacks=%" PRIu64 " hint=%s",
                  log_db(db->name), log_quote(text), db_lacks(db),
                  log_quote("it was changed while the nodes were down. Choose the right copy: "
@@ -247,7 +247,7 @@ void db_undecided(struct db *db)
     db_lack(db);
     db_copies_look(db, &c);
     if (db_copies_any_good(&c)) {
-        db->copies[0] = '\0';
+        db->undecided.copies[0] = '\0';
         db_desync(db, "diverged"); /* resync brings what is right */
     } else if (db->node->view.ready) {
         tell(db, &c);
@@ -257,8 +257,8 @@ void db_undecided(struct db *db)
 /* With keeps_log, the missing transactions are in the log, and a restart applies them. */
 bool db_is_old_backup(const struct db *db)
 {
-    return db_is_only_copy(db) && db->applied.txid > 0 && !db->keeps_log &&
-           (strcmp(db->why, DB_COMPACTED) == 0 || strcmp(db->why, DB_NO_PARCEL) == 0 || db->strayed ||
+    return db_is_only_copy(db) && db->applied.txid > 0 && !db->lack.keeps_log &&
+           (strcmp(db->why, DB_COMPACTED) == 0 || strcmp(db->why, DB_NO_PARCEL) == 0 || db->entry.strayed ||
             db_is_overruled(db));
 }
 
@@ -266,15 +266,15 @@ void db_reconsider(struct db *db)
 {
     struct db_copies c;
 
-    if (db->owner == DB_NOBODY && db->node->view.ready && db->replica.state == REPLICA_GOOD && db_is_old_backup(db)) {
+    if (db->use.owner == DB_NOBODY && db->node->view.ready && db->replica.state == REPLICA_GOOD && db_is_old_backup(db)) {
         db_refresh(db);
         db_set_state(db, DB_IS_SUSPECT);
         return;
     }
-    if (db->owner != DB_NOBODY || db->replica.state != REPLICA_SUSPECT ||
+    if (db->use.owner != DB_NOBODY || db->replica.state != REPLICA_SUSPECT ||
         db->replica.position.txid != 0 || /* not hashed since */
         !db->node->view.ready ||
-        uv_now(db->node->loop) < db->resync_after) {
+        uv_now(db->node->loop) < db->resync.after) {
         return;
     }
     db_copies_look(db, &c);
@@ -311,8 +311,8 @@ int db_order_adoption(struct node *n, const char *name, char *text, size_t text_
         rc = FLO_DESYNCED;
     } else {
         snprintf(text, text_n, "this node's copy of %s becomes the database", db_label(name));
-        db->adopt_until = uv_now(n->loop) + ORDER_MS;
-        db->resync_after = 0;
+        db->undecided.adopt_until = uv_now(n->loop) + ORDER_MS;
+        db->resync.after = 0;
     }
     return rc;
 }

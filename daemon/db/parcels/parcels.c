@@ -496,7 +496,7 @@ static void look(struct kept_parcel *k)
             delete(k, db);
         }
     } else if (db != NULL && now(k->of) - k->heard_at > SILENT_MS && now(k->of) - k->needed_at > SILENT_MS &&
-               n->view.ready && db->owner != DB_FOR_WRITER) {
+               n->view.ready && db->use.owner != DB_FOR_WRITER) {
         decide(k, db);
     }
 }

@@ -41,4 +41,13 @@ int64_t db_files_modified_ms(const struct db *db);
  * disk that is lost would take along what is committed from now on. */
 bool db_is_spread(const struct db *db);
 
+/* A SUSPECT replica that waits for a decision between the copies; log_reset.c. */
+struct db_undecided
+{
+    char copies[160];     /* what the members have, or "" */
+    uint64_t since;       /* uv_now() */
+    bool is_told;         /* it is in this node's log */
+    uint64_t adopt_until; /* uv_now(): by then this copy is to be adopted, as ordered; 0: no order */
+};
+
 #endif

@@ -45,8 +45,8 @@ enum db_damage db_damage(const struct db *db)
 
 bool db_awaits_choice(const struct db *db)
 {
-    return db->state == DB_IS_SUSPECT && db->fsm.txid > 0 && db->seed == NULL &&
-           db->copies[0] != '\0' && db->copies_told;
+    return db->state == DB_IS_SUSPECT && db->fsm.txid > 0 && db->adoption.seed == NULL &&
+           db->undecided.copies[0] != '\0' && db->undecided.is_told;
 }
 
 bool db_is_beyond_repair(const struct db *db)
@@ -71,7 +71,7 @@ static bool may_be_last_copy(const struct db *db)
 {
     return db_has_met_corruption(db) || db->scrub.found.is_inherited ||
            (db->state == DB_IS_DESYNCED && db->row->pages == PAGES_LOST && db->applied.txid != 0) ||
-           (db->state == DB_IS_SUSPECT && db->copies[0] != '\0');
+           (db->state == DB_IS_SUSPECT && db->undecided.copies[0] != '\0');
 }
 
 static void sync_run(struct job *job)
@@ -87,10 +87,10 @@ static void sync_done(struct job *job)
 /* Files that are not open may be another database's, and nothing new is known of them. */
 void db_mark_damage(struct db *db)
 {
-    if (db->state == DB_IS_OPENING || db->state == DB_IS_DROPPED || db->keeps_files == may_be_last_copy(db)) {
+    if (db->state == DB_IS_OPENING || db->state == DB_IS_DROPPED || db->removal.keeps_files == may_be_last_copy(db)) {
         return;
     }
-    db->keeps_files = !db->keeps_files;
-    replica_mark_damage(db->node->settings.dir, db->name, db->keeps_files);
+    db->removal.keeps_files = !db->removal.keeps_files;
+    replica_mark_damage(db->node->settings.dir, db->name, db->removal.keeps_files);
     worker_post(&db->worker, &db_job_new(db, sync_run, sync_done)->job);
 }

@@ -27,7 +27,7 @@ bool db_awaits_choice(const struct db *db);
 /* True if it is damaged or awaits that choice, and all nodes have answered. */
 bool db_is_beyond_repair(const struct db *db);
 
-/* Brings db->keeps_files and the files' mark up to date. At each tick, and before a finding is reported. */
+/* Brings db->removal.keeps_files and the files' mark up to date. At each tick, and before a finding is reported. */
 void db_mark_damage(struct db *db);
 
 #endif

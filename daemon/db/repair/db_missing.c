@@ -51,19 +51,19 @@ bool db_file_is_gone(const struct db *db)
     db_path(path, db->node->settings.dir, db->name, "");
     inode = db_inode(path, "");
     db_path(path, db->node->settings.dir, db->name, "-pos");
-    return inode == 0 || (db->guard.stamp != 0 && inode != posfile_origin_of(path).inode);
+    return inode == 0 || (db->sleep.guard.stamp != 0 && inode != posfile_origin_of(path).inode);
 }
 
 bool db_had_files(const struct db *db)
 {
-    return db->guard.stamp != 0 || (db->row != NULL && db->row->files != ROW_GOOD &&
+    return db->sleep.guard.stamp != 0 || (db->row != NULL && db->row->files != ROW_GOOD &&
                                     db->created != 0 && db->created <= db->node->start_index);
 }
 
 /* The log has rebuilt the database only in part, for example up to a parcel that is long deleted. */
 static bool is_incomplete_everywhere(const struct db *db)
 {
-    return db->row->pages == PAGES_LOST && uv_now(db->node->loop) - db->lost_since >= LOST_MS &&
+    return db->row->pages == PAGES_LOST && uv_now(db->node->loop) - db->lack.lost_since >= LOST_MS &&
            !db_has_met_corruption(db);
 }
 
@@ -72,7 +72,7 @@ enum db_loss db_loss(const struct db *db)
     struct db_copies c;
     unsigned n_empty = 0;
 
-    if (db->state != DB_IS_DESYNCED || db->fsm.txid == 0 || db->owner != DB_NOBODY || !db->node->replayed ||
+    if (db->state != DB_IS_DESYNCED || db->fsm.txid == 0 || db->use.owner != DB_NOBODY || !db->node->replayed ||
         (db->replica.state != REPLICA_PRISTINE && db->replica.state != REPLICA_GOOD)) {
         return DB_NOT_LOST;
     }
@@ -105,15 +105,15 @@ static void report_lost(struct db *db)
 /* Until the log is replayed, the database may be one that was dropped. */
 void db_report_missing(struct db *db)
 {
-    if (db->was_removed && db->node->replayed && db->state != DB_IS_OPENING &&
+    if (db->files.was_removed && db->node->replayed && db->state != DB_IS_OPENING &&
         db->state != DB_IS_DROPPED) {
-        db->was_removed = false;
+        db->files.was_removed = false;
         db_report_removed(db);
     }
     if (db->state == DB_IS_GOOD) {
-        db->said_lost = false;
-    } else if (!db->said_lost && db_loss(db) == DB_LOST) {
-        db->said_lost = true;
+        db->files.said_lost = false;
+    } else if (!db->files.said_lost && db_loss(db) == DB_LOST) {
+        db->files.said_lost = true;
         report_lost(db);
     }
 }

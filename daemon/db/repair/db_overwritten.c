@@ -46,7 +46,7 @@ static void check_done(struct job *job)
     int rc = j->rc;
 
     free(j);
-    db->looking = false;
+    db->files.looking = false;
     if (db->state != DB_IS_GOOD) {
         return;
     }
@@ -59,7 +59,7 @@ static void check_done(struct job *job)
 
 void db_check_touched(struct db *db)
 {
-    db->looking = true;
+    db->files.looking = true;
     worker_post(&db->worker, &db_job_new(db, check_run, check_done)->job);
 }
 
@@ -76,9 +76,9 @@ void db_overwritten(struct db *db)
                            : "another program (cp, rsync?) is writing to this database's files. "
                              "Readers wait until it is repaired from another node; the program's "
                              "data is kept beside it. To restore a backup, use flotilla restore"));
-    db->overwritten = true;
-    db->written_at = now(db);
-    db->look_at = 0;
+    db->files.overwritten = true;
+    db->files.written_at = now(db);
+    db->files.look_at = 0;
     db_set_state(db, DB_IS_OPENING);
     db_tell(db);
 }
@@ -96,7 +96,7 @@ static void let_go_done(struct job *job)
     struct db *db = j->db;
     int rc = j->rc;
 
-    db->copied = rc == FLO_OK && j->copied;
+    db->files.copied = rc == FLO_OK && j->copied;
     free(j);
     db_done(db, DB_FOR_LET_GO);
     if (db->state != DB_IS_OPENING) {
@@ -108,7 +108,7 @@ static void let_go_done(struct job *job)
         }
         return; /* tried again */
     }
-    db->overwritten = db->restore_failing = false;
+    db->files.overwritten = db->files.restore_failing = false;
     if (db->replica.impl != NULL) {
         db_moved(db);
         return;
@@ -134,24 +134,24 @@ static void hide_done(struct job *job)
     struct db_job *j = (struct db_job *)job;
     struct db *db = j->db;
 
-    db->looking = false;
-    if (j->writing != db->writing) {
-        db->writing = j->writing;
-        db->written_at = now(db);
+    db->files.looking = false;
+    if (j->writing != db->files.writing) {
+        db->files.writing = j->writing;
+        db->files.written_at = now(db);
     }
     free(j);
 }
 
 void db_await_writer(struct db *db)
 {
-    if (db->looking || db_has_job(db) || now(db) < db->look_at) {
+    if (db->files.looking || db_has_job(db) || now(db) < db->files.look_at) {
         return;
     }
-    db->look_at = now(db) + LOOK_MS;
-    if (now(db) - db->written_at >= QUIET_MS && db_claim(db, DB_FOR_LET_GO)) {
+    db->files.look_at = now(db) + LOOK_MS;
+    if (now(db) - db->files.written_at >= QUIET_MS && db_claim(db, DB_FOR_LET_GO)) {
         worker_post(&db->worker, &db_job_new(db, let_go_run, let_go_done)->job);
     } else {
-        db->looking = true;
+        db->files.looking = true;
         worker_post(&db->worker, &db_job_new(db, hide_run, hide_done)->job);
     }
 }

@@ -42,7 +42,7 @@ static void restore_run(struct job *job)
 
 static void open_later(struct db *db)
 {
-    db->displaced = false;
+    db->files.displaced = false;
     db->why[0] = '\0';
     db->retry_at = now(db);
     db_set_state(db, DB_IS_OPENING);
@@ -50,14 +50,14 @@ static void open_later(struct db *db)
 
 void db_restore_failed(struct db *db, int rc)
 {
-    if (!db->restore_failing) {
+    if (!db->files.restore_failing) {
         log_error("files_not_restored", "db=%s reason=%s text=%s hint=%s", log_db(db->name),
                   log_quote(flo_strerror(rc)), log_quote(db->replica.errmsg),
                   log_quote("its files were removed or overwritten; do not stop this node: it "
                             "still has the content and is retrying"));
     }
-    db->restore_failing = true;
-    db->look_at = now(db) + RETRY_MS;
+    db->files.restore_failing = true;
+    db->files.look_at = now(db) + RETRY_MS;
 }
 
 static void restore_done(struct job *job)
@@ -76,9 +76,9 @@ static void restore_done(struct job *job)
         return;
     }
     if (rc == FLO_OK) {
-        db->displaced = db->restore_failing = false;
+        db->files.displaced = db->files.restore_failing = false;
         db->retry_at = 0;
-        db->reached = (struct db_reached){0}; /* to be noted in the new files */
+        db->entry.reached = (struct db_reached){0}; /* to be noted in the new files */
         log_info("files_restored", "db=%s", log_db(db->name));
         db_moved(db);
     } else if (db->replica.impl == NULL) {
@@ -118,8 +118,8 @@ static void look_done(struct job *job)
 {
     struct db_job *j = (struct db_job *)job;
 
-    j->db->looking = false;
-    j->db->is_denied = j->is_denied;
+    j->db->files.looking = false;
+    j->db->files.is_denied = j->is_denied;
     if (j->files == FILES_OURS) {
         db_perms_seen(j->db, j->perms_hash);
     }
@@ -129,7 +129,7 @@ static void look_done(struct job *job)
 
 void db_files_found(struct db *db, enum files_state files)
 {
-    if (db->state != DB_IS_GOOD || db->displaced) {
+    if (db->state != DB_IS_GOOD || db->files.displaced) {
         return;
     }
     switch (files) {
@@ -150,14 +150,14 @@ void db_files_found(struct db *db, enum files_state files)
                                "another program wrote to them: applications must reconnect"));
             break;
     }
-    db->displaced = true;
+    db->files.displaced = true;
     read_lease_shut(db->node->read_lease, db->name);
-    db->look_at = 0;
+    db->files.look_at = 0;
 }
 
 bool db_awaits_files(struct db *db)
 {
-    bool files_stay = !db_has_job(db) || db->owner == DB_FOR_APPLY;
+    bool files_stay = !db_has_job(db) || db->use.owner == DB_FOR_APPLY;
 
     if (db->applied.checksum == 0) {
         return db->fsm.txid > 0 && (db->state == DB_IS_DESYNCED || db->state == DB_IS_RESYNCING);
@@ -165,11 +165,11 @@ bool db_awaits_files(struct db *db)
     if (db->state != DB_IS_GOOD) {
         return false;
     }
-    if (!db->displaced && files_stay && !replica_in_place(&db->replica)) {
-        db->look_at = 0;
+    if (!db->files.displaced && files_stay && !replica_in_place(&db->replica)) {
+        db->files.look_at = 0;
         return true;
     }
-    return db->displaced;
+    return db->files.displaced;
 }
 
 void db_save_files(struct db *db)
@@ -193,21 +193,21 @@ void db_save_files(struct db *db)
 
 void db_look_for_files(struct db *db)
 {
-    if (db->overwritten && db->state == DB_IS_OPENING) {
+    if (db->files.overwritten && db->state == DB_IS_OPENING) {
         db_await_writer(db);
         return;
     }
-    if (db->state != DB_IS_GOOD || now(db) < db->look_at || db->looking) {
+    if (db->state != DB_IS_GOOD || now(db) < db->files.look_at || db->files.looking) {
         return;
     }
-    if (db->displaced) {
+    if (db->files.displaced) {
         restore(db);
         return;
     }
-    db->look_at = now(db) + (uint64_t)LOOK_MS * (1 + db->node->catalog->n_open / CATALOG_FEW);
+    db->files.look_at = now(db) + (uint64_t)LOOK_MS * (1 + db->node->catalog->n_open / CATALOG_FEW);
     if (db_reopen_if_filled(db)) {
         return;
     }
-    db->looking = true;
+    db->files.looking = true;
     node_run_short(db->node, &db->worker, &db_job_new(db, look_run, look_done)->job);
 }

@@ -116,7 +116,7 @@ static const char *hint_for(int rc)
 
 static void log_failure(const struct resync *rs)
 {
-    unsigned failures = rs->db->resync_failures;
+    unsigned failures = rs->db->resync.failures;
 
     log_event(resync_is_event(failures) ? LOG_WARN : LOG_DEBUG, "resync_failed",
               "db=%s source=%u reason=%s failures=%u hint=%s", log_db(rs->rec.db), rs->source,
@@ -126,7 +126,7 @@ static void log_failure(const struct resync *rs)
 static struct resync *detach(struct resync *rs)
 {
     assert(rs->n_jobs == 0);
-    rs->db->resync = NULL;
+    rs->db->resync.target = NULL;
     db_done(rs->db, DB_FOR_RESYNC);
     free(rs->hashes);
     rs->hashes = NULL;
@@ -153,7 +153,7 @@ static void back_to_desynced(struct db *db, uint64_t pause_ms)
     if (db->state == DB_IS_RESYNCING) {
         db_enter(db, DB_IS_DESYNCED);
     }
-    db->resync_after = now(db->node) + pause_ms;
+    db->resync.after = now(db->node) + pause_ms;
 }
 
 static void abort_done(struct job *job)
@@ -161,9 +161,9 @@ static void abort_done(struct job *job)
     struct resync *rs = detach(target_of_last(job));
     struct node *n = rs->node;
 
-    rs->db->resync_failures++;
-    rs->db->is_intact &= rs->db->replica.state == REPLICA_GOOD || rs->db->replica.state == REPLICA_PRISTINE;
-    back_to_desynced(rs->db, resync_pause_after(rs->rc, rs->db->resync_failures));
+    rs->db->resync.failures++;
+    rs->db->lack.is_intact &= rs->db->replica.state == REPLICA_GOOD || rs->db->replica.state == REPLICA_PRISTINE;
+    back_to_desynced(rs->db, resync_pause_after(rs->rc, rs->db->resync.failures));
     resync_record_finish(n, &rs->rec, rs->rc);
     log_failure(rs);
     free(rs);
@@ -253,7 +253,7 @@ static void finish(struct resync *rs)
              (unsigned long long)rs->rec.bytes_sent,
              (long long)(rs->rec.finished_ms - rs->rec.started_ms));
     free(detach(rs));
-    db->resync_failures = 0;
+    db->resync.failures = 0;
     db_moved(db);
     /* Only if the replica did not become good; and one that is DESYNCED again
      * already, because entries were dropped meanwhile, waits, too. */
@@ -564,7 +564,7 @@ static void start(struct db *db, uint32_t source)
 
     if (rs == NULL) {
         db_done(db, DB_FOR_RESYNC);
-        db->resync_after = now(db->node) + RESYNC_RETRY_MS;
+        db->resync.after = now(db->node) + RESYNC_RETRY_MS;
         return;
     }
     rs->node = db->node;
@@ -574,15 +574,15 @@ static void start(struct db *db, uint32_t source)
     rs->rec.target = db->node->settings.id;
     snprintf(rs->rec.db, sizeof rs->rec.db, "%s", db->name);
     snprintf(rs->rec.reason, sizeof rs->rec.reason, "%.63s", db->why);
-    db->resync = rs;
+    db->resync.target = rs;
     /* It is set aside, too. */
-    db->replica.has_lost_commits = db_is_overruled(db) || strcmp(db->why, DB_AHEAD) == 0 || db->strayed ||
+    db->replica.has_lost_commits = db_is_overruled(db) || strcmp(db->why, DB_AHEAD) == 0 || db->entry.strayed ||
                                    db_has_strayed(db);
-    db->replica.foreign |= db->replica.has_lost_commits || db->copied;
-    db->copied = false;
+    db->replica.foreign |= db->replica.has_lost_commits || db->files.copied;
+    db->files.copied = false;
     db_enter(db, DB_IS_RESYNCING);
     resync_record_start(db->node, &rs->rec);
-    log_event(db->resync_failures == 0 ? LOG_INFO : LOG_DEBUG, "resync_started",
+    log_event(db->resync.failures == 0 ? LOG_INFO : LOG_DEBUG, "resync_started",
               "db=%s source=%u txid=%llu why=%s", log_db(db->name), source,
               (unsigned long long)db->applied.txid, log_quote(db->why));
     rs->job.run = hash_run;
@@ -593,7 +593,7 @@ static void start(struct db *db, uint32_t source)
 static bool startable(const struct db *db)
 {
     return db_may_claim(db, DB_FOR_RESYNC) && upkeep_has_room(db->node->upkeep) &&
-           now(db->node) >= db->resync_after;
+           now(db->node) >= db->resync.after;
 }
 
 static unsigned count_targets(const struct node *n)
@@ -601,7 +601,7 @@ static unsigned count_targets(const struct node *n)
     unsigned k = 0;
 
     for (const struct db *db = n->dbs; db != NULL; db = db->next) {
-        k += db->resync != NULL ? 1 : 0;
+        k += db->resync.target != NULL ? 1 : 0;
     }
     return k;
 }
@@ -618,7 +618,7 @@ void resync_tick(struct node *n)
 {
     source_tick(n);
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
-        struct resync *rs = db->resync;
+        struct resync *rs = db->resync.target;
         if (rs != NULL) {
             peers_expect_congestion(n->peers, rs->source);
         }
@@ -666,8 +666,8 @@ void resync_force(struct node *n, const char *reason)
             db->state != DB_IS_RESYNCING && (!repairs || db->state == DB_IS_DESYNCED) &&
             resync_has_source(db)) {
             db_order_resync(db, reason);
-            db->resync_after = 0;
-            db->resync_failures = 0;
+            db->resync.after = 0;
+            db->resync.failures = 0;
         }
     }
     resync_tick(n);
@@ -677,7 +677,7 @@ static struct resync *find(const struct node *n, uint32_t from,
                            uint64_t request)
 {
     for (const struct db *db = n->dbs; db != NULL; db = db->next) {
-        struct resync *rs = db->resync;
+        struct resync *rs = db->resync.target;
         if (rs != NULL && rs->source == from && request != 0 &&
             rs->request.number == request) {
             return rs;
@@ -717,19 +717,19 @@ void resync_peer_down(struct node *n, uint32_t id)
 void resync_db_close(struct db *db)
 {
     source_db_close(db);
-    if (db->resync != NULL) {
-        end(db->resync, FLO_SHUTDOWN);
+    if (db->resync.target != NULL) {
+        end(db->resync.target, FLO_SHUTDOWN);
     }
 }
 
 bool resync_progress(const struct db *db, struct large_status *out)
 {
-    if (db->resync != NULL) {
+    if (db->resync.target != NULL) {
         *out = (struct large_status){.bytes = (uint64_t)db->fsm_pages * db->page_size,
-                                     .sent = (uint64_t)db->resync->reached_pgno * db->page_size,
+                                     .sent = (uint64_t)db->resync.target->reached_pgno * db->page_size,
                                      .ms_left = -1};
     }
-    return db->resync != NULL;
+    return db->resync.target != NULL;
 }
 
 bool resync_idle(const struct node *n)

@@ -28,6 +28,16 @@ struct large_status;
 #define RESYNC_CHUNK_BYTES (512u << 10)
 #define RESYNC_STALL_MS 60000
 
+struct db_resync
+{
+    struct resync *target; /* while RESYNCING */
+    uint64_t after;        /* uv_now(): not before */
+    unsigned failures;     /* since the last that succeeded */
+    uint32_t served_to;    /* source side: the last target, how often in a row, until when */
+    unsigned served;
+    uint64_t served_at;
+};
+
 /* Start resyncs of DESYNCED databases that have a source; end stalled ones. */
 void resync_tick(struct node *n);
 

@@ -82,7 +82,7 @@ void resync_hurry(struct db *db)
 {
     uint64_t soon = uv_now(db->node->loop) + RESYNC_RETRY_MS;
 
-    db->resync_after = soon < db->resync_after ? soon : db->resync_after;
+    db->resync.after = soon < db->resync.after ? soon : db->resync.after;
 }
 
 uint64_t resync_pause_after(int rc, unsigned failures)

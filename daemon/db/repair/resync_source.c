@@ -141,12 +141,12 @@ static int send_end(struct source *s)
 static bool is_event(const struct source *s)
 {
     struct db *db = s->db;
-    bool again = db->served_to == s->target && now(s) - db->served_at < SERVED_AGAIN_MS;
+    bool again = db->resync.served_to == s->target && now(s) - db->resync.served_at < SERVED_AGAIN_MS;
 
-    db->served = again ? db->served + 1 : 1;
-    db->served_to = s->target;
-    db->served_at = now(s);
-    return resync_is_event(db->served);
+    db->resync.served = again ? db->resync.served + 1 : 1;
+    db->resync.served_to = s->target;
+    db->resync.served_at = now(s);
+    return resync_is_event(db->resync.served);
 }
 
 static void log_end(const struct source *s, int rc)

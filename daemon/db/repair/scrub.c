@@ -70,7 +70,7 @@ static bool holds_back(const struct db *db)
             return false;
         }
     }
-    return db->owner != DB_FOR_WRITER && uv_now(db->node->loop) < db->scrub.found.repair_at;
+    return db->use.owner != DB_FOR_WRITER && uv_now(db->node->loop) < db->scrub.found.repair_at;
 }
 
 static void repair(struct db *db)
@@ -86,7 +86,7 @@ void scrub_page_corrupt(struct db *db, uint32_t pgno, bool in_wal)
     bool alone = !resync_has_source(db);
     char file[DB_NAME_MAX + 8];
 
-    if (db->overwritten || replica_is_touched(&db->replica)) {
+    if (db->files.overwritten || replica_is_touched(&db->replica)) {
         return; /* it is not the disk's fault: db_overwritten.c */
     }
     if (db->scrub.found.page == 0 && !alone) {
@@ -312,7 +312,7 @@ static void earn(struct scrub *s)
 /* All other readers go first. */
 static bool startable(const struct scrub *s, const struct db *db)
 {
-    return db_may_read(db, DB_READER_PAGE_CHECK) && db->n_readers == 0 &&
+    return db_may_read(db, DB_READER_PAGE_CHECK) && db->use.n_readers == 0 &&
            now(s) >= db->scrub.due_at;
 }
 

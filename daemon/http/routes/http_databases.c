@@ -151,7 +151,7 @@ static void look_for_file(uv_timer_t *timer)
     struct creation *c = timer->data;
     struct node *n = c->req->node;
     const struct db *db = db_find(n, c->name);
-    bool has_failed = db != NULL && (db->is_unopenable || db->open_error[0] != '\0' || db->restore_failing);
+    bool has_failed = db != NULL && (db->lack.is_unopenable || db->opening.error[0] != '\0' || db->files.restore_failing);
 
     if (db != NULL && db->state != DB_IS_OPENING && has_file(n, c->name)) {
         finish(c, FLO_OK);
