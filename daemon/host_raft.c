@@ -269,8 +269,4 @@ static void stop(struct node *n)
 }
 
 const struct module raft_module = {
-    MODULE_STATE(backend),
-    .start[START_RAFT] = start_raft,
-    .start[START_LOG] = begin,
-    .stop[STOP_SERVICES] = stop,
-};
+    MODULE_STATE(backend), .start[START_RAFT] = start_raft, .start[START_LOG] = begin, .stop[STOP_SERVICES] = stop};

@@ -237,7 +237,7 @@ struct node
     bool finished;
 };
 
-/* Where the others reach this node: as its settings say, or as members/discovery.h found. */
+/* Where the others reach this node: as its settings say, or as members/discovery.c found. */
 static inline const char *node_address(const struct node *n)
 {
     return n->found_address[0] != '\0' ? n->found_address : settings_self(&n->settings)->address;

@@ -4,7 +4,6 @@
 #include <math.h>
 
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 
 static const struct sample unknown = {.commits = NAN, .mean_ms = NAN, .slowest_ms = NAN};
 

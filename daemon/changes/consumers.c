@@ -6,7 +6,6 @@
 
 #include "lib/base/error.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/base/subprocess.h"
 #include "daemon/changes/source.h"
 #include "daemon/db/catch_up.h"

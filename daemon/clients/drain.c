@@ -8,7 +8,6 @@
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/clients/session.h"
 #include "daemon/db/db_sleep.h"
 #include "daemon/members/handover.h"

@@ -8,7 +8,6 @@
 #include "lib/base/error.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/clients/db_status.h"
 #include "daemon/clients/drain.h"
 #include "daemon/clients/session.h"

@@ -23,7 +23,6 @@
 #include "daemon/base/link.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/changes/pull.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/db_sleep.h"
@@ -600,7 +599,4 @@ uint32_t sessions_count(const struct node *n)
 }
 
 const struct module sessions_module = {
-    .start[START_CLIENTS] = sessions_start,
-    .stop[STOP_CLIENTS] = sessions_close,
-    .tick = sessions_tick,
-};
+    .start[START_CLIENTS] = sessions_start, .stop[STOP_CLIENTS] = sessions_close, .tick = sessions_tick};

@@ -30,7 +30,6 @@
 #include "lib/format/wal.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/db/catch_up.h"
 #include "daemon/db/db.h"
 #include "daemon/db/held_view.h"

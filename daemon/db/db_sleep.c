@@ -13,7 +13,6 @@
 #include "daemon/base/descriptors.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
 #include "daemon/db/log/db_lack.h"
 #include "daemon/db/files/db_perms.h"
@@ -420,9 +419,5 @@ static void forget_all(struct node *n)
 }
 
 const struct module db_sleep_module = {
-    MODULE_STATE(catalog),
-    .start[START_STATE] = dbs_measure_room,
-    .stop[STOP_CLIENTS] = dbs_close,
-    .stop[STOP_LAST] = forget_all,
-    .tick = dbs_tick,
-};
+    MODULE_STATE(catalog), .start[START_STATE] = dbs_measure_room, .stop[STOP_CLIENTS] = dbs_close,
+    .stop[STOP_LAST] = forget_all, .tick = dbs_tick};

@@ -277,9 +277,5 @@ static bool is_busy(const struct node *n)
 }
 
 const struct module read_lease_module = {
-    MODULE_STATE(read_lease),
-    .start[START_LINKS] = read_lease_start,
-    .stop[STOP_WORK] = read_lease_close,
-    .tick = read_lease_tick,
-    .is_busy = is_busy,
-};
+    MODULE_STATE(read_lease), .start[START_LINKS] = read_lease_start, .stop[STOP_WORK] = read_lease_close,
+    .tick = read_lease_tick, .is_busy = is_busy};

@@ -66,9 +66,5 @@ static bool is_busy(const struct node *n)
 }
 
 const struct module upkeep_module = {
-    MODULE_STATE(upkeep),
-    .start[START_STATE] = upkeep_init,
-    .stop[STOP_LAST] = upkeep_close,
-    .tick = upkeep_tick,
-    .is_busy = is_busy,
-};
+    MODULE_STATE(upkeep), .start[START_STATE] = upkeep_init, .stop[STOP_LAST] = upkeep_close, .tick = upkeep_tick,
+    .is_busy = is_busy};

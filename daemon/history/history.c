@@ -11,7 +11,6 @@
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/upkeep.h"
 #include "lib/history/era.h"
@@ -692,13 +691,6 @@ static void hear_history(struct node *n, uint32_t from, const struct wire_msg *m
 }
 
 const struct module history_module = {
-    MODULE_STATE(history),
-    .start[START_THREADS] = history_start,
-    .stop[STOP_WORK] = history_stop,
-    .tick = history_tick,
-    .is_busy = history_is_busy,
-    .greet_late = history_greet,
-    .hear[MSG_ARCHIVE] = hear_archive,
-    .hear[MSG_HISTORY] = hear_history,
-    .hear[MSG_EXCERPT] = mender_serve,
-};
+    MODULE_STATE(history), .start[START_THREADS] = history_start, .stop[STOP_WORK] = history_stop,
+    .tick = history_tick, .is_busy = history_is_busy, .greet_late = history_greet, .hear[MSG_ARCHIVE] = hear_archive,
+    .hear[MSG_HISTORY] = hear_history, .hear[MSG_EXCERPT] = mender_serve};

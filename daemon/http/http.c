@@ -37,7 +37,6 @@
 #include "daemon/base/credentials.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/db/backup.h"
 #include "daemon/history/moments.h"
 #include "daemon/http/access.h"
@@ -819,7 +818,4 @@ static void stop(struct node *n)
 }
 
 const struct module http_module = {
-    .start[START_HTTP] = start,
-    .start[START_WATCHING] = start_kv,
-    .stop[STOP_SERVICES] = stop,
-};
+    .start[START_HTTP] = start, .start[START_WATCHING] = start_kv, .stop[STOP_SERVICES] = stop};

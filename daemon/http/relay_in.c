@@ -6,7 +6,6 @@
 
 #include "lib/base/error.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/http/http_routes.h"
 #include "daemon/sql/service.h"
@@ -211,8 +210,4 @@ static void stop(struct node *n)
 }
 
 const struct module relay_module = {
-    .stop[STOP_SERVICES] = stop,
-    .tick = relay_tick,
-    .peer_down = relay_forget,
-    .hear[MSG_RELAY] = relay_message,
-};
+    .stop[STOP_SERVICES] = stop, .tick = relay_tick, .peer_down = relay_forget, .hear[MSG_RELAY] = relay_message};

@@ -23,7 +23,6 @@
 #include "daemon/base/link.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/repair/resync.h"
 #include "daemon/leader/guest_check.h"
@@ -654,9 +653,5 @@ static bool is_busy(const struct node *n)
 }
 
 const struct module client_links_module = {
-    MODULE_STATE(client_links),
-    .start[START_STATE] = client_links_init,
-    .stop[STOP_GUESTS] = client_links_close,
-    .tick = client_links_tick,
-    .is_busy = is_busy,
-};
+    MODULE_STATE(client_links), .start[START_STATE] = client_links_init, .stop[STOP_GUESTS] = client_links_close,
+    .tick = client_links_tick, .is_busy = is_busy};

@@ -315,23 +315,9 @@ static void hear_mandate(struct node *n, uint32_t from, const struct wire_msg *m
 }
 
 const struct module leader_module = {
-    MODULE_STATE(leader),
-    .start[START_STATE] = leader_init,
-    .stop[STOP_SERVICES] = leader_close,
-    .tick = leader_tick,
-    .peer_down = peer_down,
-    .hear[MSG_CANCEL] = hear,
-    .hear[MSG_PEER_LOCK] = hear,
-    .hear[MSG_PROPOSE] = hear,
-    .hear[MSG_PROPOSE_ALL] = hear,
-    .hear[MSG_PROPOSE_PART] = hear,
-    .hear[MSG_PEER_RELEASE] = hear,
-    .hear[MSG_READ_INDEX] = hear,
-    .hear[MSG_READ_IN_TERM] = hear,
-    .hear[MSG_NEED] = hear,
-    .hear[MSG_ASK_LEASE] = hear,
-    .hear[MSG_REACHED] = hear,
-    .hear[MSG_SEEN] = hear,
-    .hear[MSG_CANVASS] = hear_mandate,
-    .hear[MSG_PLEDGE] = hear_mandate,
-};
+    MODULE_STATE(leader), .start[START_STATE] = leader_init, .stop[STOP_SERVICES] = leader_close, .tick = leader_tick,
+    .peer_down = peer_down, .hear[MSG_CANCEL] = hear, .hear[MSG_PEER_LOCK] = hear, .hear[MSG_PROPOSE] = hear,
+    .hear[MSG_PROPOSE_ALL] = hear, .hear[MSG_PROPOSE_PART] = hear, .hear[MSG_PEER_RELEASE] = hear,
+    .hear[MSG_READ_INDEX] = hear, .hear[MSG_READ_IN_TERM] = hear, .hear[MSG_NEED] = hear, .hear[MSG_ASK_LEASE] = hear,
+    .hear[MSG_REACHED] = hear, .hear[MSG_SEEN] = hear, .hear[MSG_CANVASS] = hear_mandate,
+    .hear[MSG_PLEDGE] = hear_mandate};

@@ -59,7 +59,7 @@ struct member_order
     /* DEMOTE, REMOVE: also if the quorum is lost by it. ADD, REPLACE, ADDRESS: wait
      * for a node that is not there yet, and take an address that looks wrong */
     bool force;
-    bool is_untested; /* MEMBER_ADDRESS, for moved.h: nobody needs to answer there */
+    bool is_untested; /* MEMBER_ADDRESS, for moved.c: nobody needs to answer there */
     bool is_early; /* the node starts only after it has heard of the order: see membership_join */
 };
 

@@ -1,21 +1,37 @@
-/* See moved.h. An address in the log stays as long as its member answers there, whatever the
- * settings say: they may be older than the log. */
-#include "daemon/leader/moved.h"
-
+/* Members that have got other addresses, all at once maybe: each node also tries what its own
+ * --members say (members_address), and who leads then writes into the log where it found them.
+ *
+ * If the settings give all members new addresses, and this daemon does not answer at its old one, the
+ * leader also writes down those of absent members. So a copied cluster forgets where its original is.
+ * A member that the settings lack gets ADDRESS_UNKNOWN, until it calls and says where it is.
+ * If the original answers there, this is certainly a copy, and takes no writes. A cluster of one
+ * makes that test at each start.
+ *
+ * An address in the log stays as long as its member answers there, whatever the settings say: they may be older
+ * than the log. */
 #include <stdio.h>
 #include <string.h>
 
 #include "lib/base/error.h"
 #include "lib/wire/handshake.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/members.h"
 #include "daemon/members/standing.h"
 #include "daemon/members/voters.h"
+#include "daemon/transport/transport.h"
 
 #define EVERY_MS 2000
 #define RIGHT_MS 60000
+
+struct moved
+{
+    struct node *node;
+    struct transport_connect probe; /* does a member answer where the log says? */
+    uint32_t probed;                /* that member; 0: no probe is under way */
+    bool has_moved;                 /* this daemon did not answer where the log says */
+    uint64_t next, self_at;         /* uv_now(): the next round; the next probe of this node */
+};
 
 static bool leads(const struct node *n)
 {

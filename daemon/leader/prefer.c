@@ -2,7 +2,6 @@
 #include "daemon/leader/prefer.h"
 
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/leader/leader.h"
 #include "daemon/leader/membership.h"

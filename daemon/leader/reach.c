@@ -2,7 +2,6 @@
 #include "daemon/leader/reach.h"
 
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/db/parcels/parcels.h"
 #include "daemon/leader/leader.h"
 #include "daemon/leader/membership.h"

@@ -9,7 +9,6 @@
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/members/peers.h"
 #include "daemon/raft/raft_guard.h"
 
@@ -130,7 +129,4 @@ static void bootstrap_tick(struct node *n)
 }
 
 const struct module bootstrap_module = {
-    MODULE_STATE(bootstrap),
-    .start[START_LOG] = bootstrap_start,
-    .tick = bootstrap_tick,
-};
+    MODULE_STATE(bootstrap), .start[START_LOG] = bootstrap_start, .tick = bootstrap_tick};

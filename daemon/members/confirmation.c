@@ -28,7 +28,4 @@ static void confirm(struct node *n, uint32_t from, const struct wire_msg *m)
 }
 
 const struct module confirmation_module = {
-    MODULE_STATE(confirmation),
-    .start[START_STATE] = start,
-    .hear[MSG_CONFIRM_TERM] = confirm,
-};
+    MODULE_STATE(confirmation), .start[START_STATE] = start, .hear[MSG_CONFIRM_TERM] = confirm};

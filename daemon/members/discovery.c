@@ -1,6 +1,12 @@
-/* See discovery.h. */
-#include "daemon/members/discovery.h"
-
+/* Members behind one name: --members 1-3=name:port, where the name has the addresses of all three,
+ * as a headless service of Kubernetes or a service of Docker Compose has.
+ *
+ * The name does not tell which address is whose. So each node picks its own at the start, and while
+ * it misses a member, it greets all the others with a probe that says who and where it is
+ * (members_heard_of). From there on, the log has an address for each member, as always.
+ *
+ * The range says how many belong to a new cluster. The name cannot: its addresses appear one by
+ * one, and the first node would found a cluster alone. Loop thread only. */
 #include <netdb.h>
 #include <stdio.h>
 #include <string.h>
@@ -11,11 +17,34 @@
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/members/peers.h"
+#include "lib/wire/address.h"
+#include "lib/directory/nodefile.h"
+#include "daemon/transport/transport.h"
 
 #define EVERY_MS 1000
 #define OWN_WAIT_MS 45000 /* the DNS of Kubernetes takes up to 30 s to list a new pod */
+
+#define DISCOVERY_ADDRESSES_MAX (2 * MEMBERS_MAX) /* IPv4 and IPv6 */
+
+
+struct discovery_greeting
+{
+    struct transport_connect connect;
+    char address[ADDRESS_MAX + 1]; /* "": none is under way */
+};
+
+struct discovery
+{
+    struct node *node;
+    const char *name;               /* of the settings; NULL: there is nothing to discover */
+    char own[ADDRESS_MAX + 1];      /* this node's address, in digits */
+    uv_getaddrinfo_t lookup;
+    bool looking_up;
+    bool failing;                   /* the name was not found, and that was logged */
+    uint64_t next;                  /* uv_now() */
+    struct discovery_greeting greetings[DISCOVERY_ADDRESSES_MAX];
+};
 
 static const struct addrinfo streams = {.ai_socktype = SOCK_STREAM};
 
@@ -241,7 +270,4 @@ static void discovery_tick(struct node *n)
 }
 
 const struct module discovery_module = {
-    MODULE_STATE(discovery),
-    .start[START_MEMBERS] = discovery_start,
-    .tick = discovery_tick,
-};
+    MODULE_STATE(discovery), .start[START_MEMBERS] = discovery_start, .tick = discovery_tick};

@@ -2,7 +2,6 @@
 #include "daemon/members/early_commit.h"
 
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/members/early_rules.h"
 #include "daemon/members/peers.h"
 #include "daemon/raft/backend.h"

@@ -16,7 +16,6 @@
 #include "lib/worker/log.h"
 #include "daemon/base/manual.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/registry.h"
@@ -203,8 +202,5 @@ static void stop(struct node *n)
 }
 
 const struct module encryption_module = {
-    MODULE_STATE(credentials),
-    .start[START_MEMBERS] = start_credentials,
-    .start[START_WATCHING] = encryption_start,
-    .stop[STOP_LAST] = stop,
-};
+    MODULE_STATE(credentials), .start[START_MEMBERS] = start_credentials, .start[START_WATCHING] = encryption_start,
+    .stop[STOP_LAST] = stop};

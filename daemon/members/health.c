@@ -406,11 +406,5 @@ static void peer_down(struct node *n, uint32_t)
 }
 
 const struct module health_module = {
-    MODULE_STATE(health),
-    .start[START_THREADS] = health_start,
-    .stop[STOP_THREADS] = health_close,
-    .tick = health_tick,
-    .greet_late = health_greet,
-    .peer_down = peer_down,
-    .hear[MSG_HEALTH] = health_hear,
-};
+    MODULE_STATE(health), .start[START_THREADS] = health_start, .stop[STOP_THREADS] = health_close,
+    .tick = health_tick, .greet_late = health_greet, .peer_down = peer_down, .hear[MSG_HEALTH] = health_hear};

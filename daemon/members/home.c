@@ -12,7 +12,6 @@
 #include "lib/directory/nodefile.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/journal/journal.h"
 #include "daemon/members/members.h"
 
@@ -140,8 +139,4 @@ static int home_start(struct node *n)
 }
 
 const struct module home_module = {
-    MODULE_STATE(home),
-    .start[START_DIRECTORY] = home_open,
-    .start[START_WATCHING] = home_start,
-    .tick = home_tick,
-};
+    MODULE_STATE(home), .start[START_DIRECTORY] = home_open, .start[START_WATCHING] = home_start, .tick = home_tick};

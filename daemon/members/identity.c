@@ -19,7 +19,6 @@
 #include "lib/directory/nodefile.h"
 #include "daemon/base/manual.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/base/private_files.h"
 #include "daemon/base/usable.h"
 

@@ -14,7 +14,6 @@
 #include "daemon/base/disk_probe.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/raft/begin.h"
 #include "daemon/members/read_index.h"
 #include "daemon/members/peers.h"
@@ -144,8 +143,5 @@ static int log_divergence_init(struct node *n)
 }
 
 const struct module log_divergence_module = {
-    MODULE_STATE(log_divergence),
-    .start[START_STATE] = log_divergence_init,
-    .start[START_LOG] = log_divergence_start,
-    .tick = log_divergence_tick,
-};
+    MODULE_STATE(log_divergence), .start[START_STATE] = log_divergence_init, .start[START_LOG] = log_divergence_start,
+    .tick = log_divergence_tick};

@@ -12,7 +12,6 @@
 #include "daemon/base/fair.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/members/identity.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"
@@ -388,7 +387,7 @@ static int first_sight(struct members *m, struct known_member *k,
     return FLO_OK;
 }
 
-/* An address in the log changes only once the leader has reached the member at another: moved.h. */
+/* An address in the log changes only once the leader has reached the member at another: moved.c. */
 static void discovered(struct members *m, struct known_member *k, const char *address)
 {
     snprintf(k->claimed, sizeof k->claimed, "%.*s", MEMBER_ADDRESS_MAX, address);
@@ -591,7 +590,4 @@ bool members_decode(struct members *m, struct cursor *c)
 }
 
 const struct module members_module = {
-    MODULE_STATE(members),
-    .start[START_MEMBERS] = members_init,
-    .tick = members_tick,
-};
+    MODULE_STATE(members), .start[START_MEMBERS] = members_init, .tick = members_tick};

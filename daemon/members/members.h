@@ -46,14 +46,14 @@ struct known_member
     struct member_record rec; /* identity 0: not seen yet */
     char reached[MEMBER_ADDRESS_MAX + 1]; /* where it answered last; "": nowhere yet */
     char former[MEMBER_ADDRESS_MAX + 1];  /* `reached`, if the log has named another address since */
-    char claimed[MEMBER_ADDRESS_MAX + 1]; /* where it last said that it is: discovery.h */
+    char claimed[MEMBER_ADDRESS_MAX + 1]; /* where it last said that it is: discovery.c */
     char ip[PEER_IP_MAX + 1];             /* for guests: lib/directory/nodefile.h */
     uint64_t index;           /* of its record in raft's log; 0: none yet */
     uint64_t refused;  /* the last wrong identity that was logged, 0: none */
     uint64_t quiet_until; /* uv_now(): no other one is logged before */
     uint64_t knocking; /* who wants to be introduced as it, 0: nobody */
     /* The settings give every member another address than the log. The cluster may be a copy then, and the
-     * log's address that of the original, so it is not dialled: daemon/leader/moved.h. */
+     * log's address that of the original, so it is not dialled: daemon/leader/moved.c. */
     bool is_relocated;
     /* This node started relocated, and has not reached the member since. The settings that init and join write
      * lack all later members, so such a member may say itself where it is now. */
@@ -84,7 +84,7 @@ const struct known_member *members_live(const struct members *m, uint32_t id);
  * settings say, where the log says. NULL: it is no member, or has not been discovered yet. */
 const char *members_address(const struct members *m, uint32_t id, unsigned attempt);
 
-/* The placeholder address of a member that was down when the others moved (daemon/leader/moved.h). Never dialled. */
+/* The placeholder address of a member that was down when the others moved (daemon/leader/moved.c). Never dialled. */
 #define ADDRESS_UNKNOWN ".moved.invalid:7400" /* after the member's number */
 
 static inline bool address_is_unknown(const char *address)

@@ -17,7 +17,6 @@
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/members/members.h"
 
 static uint64_t now(const struct peers *p)
@@ -727,9 +726,5 @@ static bool is_busy(const struct node *n)
 }
 
 const struct module peers_module = {
-    MODULE_STATE(peers),
-    .start[START_LINKS] = peers_start,
-    .stop[STOP_LINKS] = peers_close,
-    .tick = peers_tick,
-    .is_busy = is_busy,
-};
+    MODULE_STATE(peers), .start[START_LINKS] = peers_start, .stop[STOP_LINKS] = peers_close, .tick = peers_tick,
+    .is_busy = is_busy};

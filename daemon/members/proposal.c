@@ -6,7 +6,6 @@
 
 #include "lib/base/error.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/members/voters.h"
 
 #define BUSY_MS 100
@@ -268,7 +267,4 @@ static bool is_busy(const struct node *n)
 }
 
 const struct module proposals_module = {
-    .tick = proposals_tick,
-    .is_busy = is_busy,
-    .hear[MSG_UNREAD] = proposals_hear_unread,
-};
+    .tick = proposals_tick, .is_busy = is_busy, .hear[MSG_UNREAD] = proposals_hear_unread};

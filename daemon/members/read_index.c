@@ -5,7 +5,6 @@
 
 #include "lib/base/error.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 
 static void answered(struct peer_request *r, const struct wire_msg *m, int rc)
 {

@@ -291,9 +291,5 @@ static void registry_close(struct node *n)
 }
 
 const struct module registry_module = {
-    MODULE_STATE(registry),
-    .start[START_MEMBERS] = registry_open,
-    .stop[STOP_LAST] = registry_close,
-    .tick = registry_tick,
-    .hear[MSG_REGISTRY] = registry_hear,
-};
+    MODULE_STATE(registry), .start[START_MEMBERS] = registry_open, .stop[STOP_LAST] = registry_close,
+    .tick = registry_tick, .hear[MSG_REGISTRY] = registry_hear};

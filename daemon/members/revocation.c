@@ -11,7 +11,6 @@
 #include "daemon/base/credentials.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/members/peers.h"
 
 #define RETRY_MS 1000
@@ -200,7 +199,4 @@ static void revocation_tick(struct node *n)
 }
 
 const struct module revocation_module = {
-    .tick = revocation_tick,
-    .greet = revocation_greet,
-    .hear[MSG_DENYLIST] = revocation_hear,
-};
+    .tick = revocation_tick, .greet = revocation_greet, .hear[MSG_DENYLIST] = revocation_hear};

@@ -97,7 +97,4 @@ static void rollback_tick(struct node *n)
 }
 
 const struct module rollback_module = {
-    .tick = rollback_tick,
-    .greet = rollback_greet,
-    .hear[MSG_EXTENT] = rollback_hear,
-};
+    .tick = rollback_tick, .greet = rollback_greet, .hear[MSG_EXTENT] = rollback_hear};

@@ -3,7 +3,6 @@
 
 #include "lib/base/error.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
 

@@ -14,7 +14,6 @@
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/members/confirmation.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"

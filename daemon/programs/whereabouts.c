@@ -7,7 +7,6 @@
 
 #include "lib/base/error.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/members/peers.h"
 
 #define ENDINGS_ANYWAY 4 /* on one node; a standby that was not tried by then is drained or sick */
@@ -288,8 +287,5 @@ static void hear_runner(struct node *n, uint32_t from, const struct wire_msg *m)
 }
 
 const struct module whereabouts_module = {
-    .greet = programs_greet,
-    .hear[MSG_RUNNER] = hear_runner,
-    .hear[MSG_RUNNERS] = programs_hear_runners,
-    .hear[MSG_ENDINGS] = programs_hear_endings,
-};
+    .greet = programs_greet, .hear[MSG_RUNNER] = hear_runner, .hear[MSG_RUNNERS] = programs_hear_runners,
+    .hear[MSG_ENDINGS] = programs_hear_endings};

@@ -63,11 +63,5 @@ static void hear_revoked(struct node *n, uint32_t, const struct wire_msg *m)
 }
 
 const struct module leases_module = {
-    .tick = tick,
-    .is_busy = is_busy,
-    .hear[MSG_FRESH] = hear_fresh,
-    .hear[MSG_PEER_GRANT] = return_grant,
-    .hear[MSG_WANTED] = wanted,
-    .hear[MSG_HOLDER] = hear_holder,
-    .hear[MSG_REVOKED] = hear_revoked,
-};
+    .tick = tick, .is_busy = is_busy, .hear[MSG_FRESH] = hear_fresh, .hear[MSG_PEER_GRANT] = return_grant,
+    .hear[MSG_WANTED] = wanted, .hear[MSG_HOLDER] = hear_holder, .hear[MSG_REVOKED] = hear_revoked};

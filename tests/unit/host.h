@@ -20,12 +20,10 @@
 #include "daemon/leader/client_links.h"
 #include "daemon/leader/leader.h"
 #include "daemon/leader/membership.h"
-#include "daemon/leader/moved.h"
 #include "daemon/members/confirmation.h"
 #include "daemon/members/read_index.h"
 #include "daemon/programs/programs.h"
 #include "daemon/members/bootstrap.h"
-#include "daemon/members/discovery.h"
 #include "daemon/members/log_divergence.h"
 #include "daemon/members/health.h"
 #include "daemon/members/home.h"
@@ -45,9 +43,7 @@ struct host
     struct raft_guard guard;
     struct members members;
     struct membership membership;
-    struct moved moved;
     struct bootstrap bootstrap;
-    struct discovery discovery;
     struct health health;
     struct home home;
     struct log_divergence log_divergence;
@@ -82,9 +78,7 @@ static inline void host_connect(struct host *h)
     h->node.guard = &h->guard;
     h->node.members = &h->members;
     h->node.membership = &h->membership;
-    h->node.moved = &h->moved;
     h->node.bootstrap = &h->bootstrap;
-    h->node.discovery = &h->discovery;
     h->node.health = &h->health;
     h->node.home = &h->home;
     h->node.log_divergence = &h->log_divergence;

@@ -34,7 +34,7 @@ struct member
 {
     uint32_t id;                   /* 1 … 65535 */
     char address[ADDRESS_MAX + 1]; /* host:port that peers connect to */
-    bool shared; /* or a name for the addresses of several members: members/discovery.h */
+    bool shared; /* or a name for the addresses of several members: members/discovery.c */
 };
 
 struct settings

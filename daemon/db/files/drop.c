@@ -8,7 +8,6 @@
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/repair/db_damage.h"
 #include "daemon/members/read_index.h"

@@ -7,7 +7,6 @@
 
 #include "lib/directory/db_place.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/members/peers.h"
 
@@ -122,7 +121,4 @@ static void folders_handle(struct node *n, uint32_t, const struct wire_msg *m)
 }
 
 const struct module folders_module = {
-    .stop[STOP_WORK] = folders_tick,
-    .tick = folders_tick,
-    .hear[MSG_FOLDER_GONE] = folders_handle,
-};
+    .stop[STOP_WORK] = folders_tick, .tick = folders_tick, .hear[MSG_FOLDER_GONE] = folders_handle};

@@ -23,7 +23,6 @@
 #include "daemon/base/credentials.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/base/user.h"
 #include "daemon/db/db.h"
 #include "daemon/db/db_sleep.h"
@@ -723,9 +722,5 @@ static bool is_busy(const struct node *n)
 }
 
 const struct module new_files_module = {
-    MODULE_STATE(new_files),
-    .start[START_THREADS] = new_files_start,
-    .stop[STOP_THREADS] = new_files_close,
-    .tick = new_files_tick,
-    .is_busy = is_busy,
-};
+    MODULE_STATE(new_files), .start[START_THREADS] = new_files_start, .stop[STOP_THREADS] = new_files_close,
+    .tick = new_files_tick, .is_busy = is_busy};

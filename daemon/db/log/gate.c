@@ -325,8 +325,4 @@ static bool is_busy(const struct node *n)
 }
 
 const struct module gate_module = {
-    MODULE_STATE(gate),
-    .start[START_LOG] = gate_start,
-    .tick = gate_tick,
-    .is_busy = is_busy,
-};
+    MODULE_STATE(gate), .start[START_LOG] = gate_start, .tick = gate_tick, .is_busy = is_busy};

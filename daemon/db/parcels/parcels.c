@@ -18,7 +18,6 @@
 #include "lib/replica/replica.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/log/lack_file.h"
 #include "daemon/db/parcels/parcel_replicate.h"
@@ -605,11 +604,5 @@ static void hear(struct node *n, uint32_t from, const struct wire_msg *m)
 }
 
 const struct module parcels_module = {
-    MODULE_STATE(parcels),
-    .start[START_THREADS] = parcels_start,
-    .stop[STOP_LINKS] = parcels_close,
-    .tick = parcels_tick,
-    .is_busy = is_busy,
-    .hear[MSG_PARCEL] = hear,
-    .hear[MSG_PARCEL_OFF] = hear,
-};
+    MODULE_STATE(parcels), .start[START_THREADS] = parcels_start, .stop[STOP_LINKS] = parcels_close,
+    .tick = parcels_tick, .is_busy = is_busy, .hear[MSG_PARCEL] = hear, .hear[MSG_PARCEL_OFF] = hear};

@@ -30,7 +30,6 @@
 #include "lib/wire/pages.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/repair/resync_internal.h"
 #include "daemon/db/upkeep.h"
@@ -747,11 +746,6 @@ static void resync_order(struct node *n, uint32_t from,
 }
 
 const struct module resync_module = {
-    .tick = resync_tick,
-    .peer_down = resync_peer_down,
-    .hear[MSG_RESYNC_BEGIN] = resync_handle,
-    .hear[MSG_RESYNC_HASHES] = resync_handle,
-    .hear[MSG_PAGES] = resync_handle,
-    .hear[MSG_PAGES_ACK] = resync_handle,
-    .hear[MSG_RESYNC_ORDER] = resync_order,
-};
+    .tick = resync_tick, .peer_down = resync_peer_down, .hear[MSG_RESYNC_BEGIN] = resync_handle,
+    .hear[MSG_RESYNC_HASHES] = resync_handle, .hear[MSG_PAGES] = resync_handle, .hear[MSG_PAGES_ACK] = resync_handle,
+    .hear[MSG_RESYNC_ORDER] = resync_order};

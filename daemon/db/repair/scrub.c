@@ -42,7 +42,6 @@
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
 #include "daemon/base/module.h"
-#include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/repair/db_damage.h"
 #include "daemon/db/repair/resync.h"
@@ -395,8 +394,4 @@ void scrub_close(struct node *n)
 }
 
 const struct module scrub_module = {
-    MODULE_STATE(scrub),
-    .start[START_STATE] = scrub_init,
-    .stop[STOP_LAST] = scrub_close,
-    .tick = scrub_tick,
-};
+    MODULE_STATE(scrub), .start[START_STATE] = scrub_init, .stop[STOP_LAST] = scrub_close, .tick = scrub_tick};
