@@ -41,11 +41,6 @@ struct singleton
 
 enum ending { STILL_RUNS, PROGRAM_ENDED, PROGRAM_HUNG, TOLD_TO_MOVE, TOLD_TO_STOP, LEASE_LOST };
 
-static int64_t earlier(int64_t a, int64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* ---- Standing by --------------------------------------------------------------------------- */
 
 /* Returns when this runner has the lease, or was told to stop. */

@@ -19,6 +19,7 @@
 #include "lib/directory/nodefile.h"
 #include "daemon/base/group_token.h"
 #include "lib/worker/log.h"
+#include "lib/trust/pem.h"
 #include "lib/trust/guest_keys.h"
 #include "lib/trust/issue.h"
 
@@ -45,11 +46,6 @@ void pass_drop(struct pass *p)
     }
     bundle_close(&p->bundle);
     free(p);
-}
-
-static gnutls_datum_t datum(const char *text)
-{
-    return (gnutls_datum_t){(unsigned char *)text, (unsigned)strlen(text)};
 }
 
 static int make_tls(struct pass *p, char *why)

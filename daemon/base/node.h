@@ -152,7 +152,6 @@ struct node
     struct raft raft;
     bool raft_started;
     bool raft_closed;
-    unsigned last_raft_state;
     uint8_t slow_links; /* leader/reach.h */
     bool wants_to_lead; /* leader/prefer.h */
     struct raft_transfer transfer;

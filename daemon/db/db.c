@@ -33,11 +33,6 @@
 #define OPENS_PER_TICK 32 /* for the log and the sweep */
 #define REST_OPEN_MS 3000 /* for the rest of a transaction to come */
 
-static uint64_t now(const struct db *db)
-{
-    return uv_now(db->node->loop);
-}
-
 /* ---- Waiters ------------------------------------------------------------------- */
 
 void db_wait(struct db *db, struct db_waiter *w)
@@ -320,7 +315,7 @@ static void open_done(struct job *job)
         return;
     }
     if (rc == FLO_EXISTS) {
-        db->retry_at = now(db) + (db->node->replayed ? 0 : RETRY_MS); /* unless it is dropped first */
+        db->retry_at = db_now(db) + (db->node->replayed ? 0 : RETRY_MS); /* unless it is dropped first */
         return;
     }
     if (db->why[0] == '\0') {
@@ -334,7 +329,7 @@ static void open_done(struct job *job)
     snprintf(db->why, sizeof db->why, "%s", flo_strerror(rc));
     /* A client that stood in while this node was away needs it for one transaction,
      * and others wait for this node: it has waited long enough. */
-    db->retry_at = now(db) + (rc == FLO_BUSY ? 0 : RETRY_MS);
+    db->retry_at = db_now(db) + (rc == FLO_BUSY ? 0 : RETRY_MS);
 }
 
 void *db_allocate(const struct db *db, size_t bytes)
@@ -413,7 +408,7 @@ void db_open(struct db *db)
 {
     if (!take_room(db) || db_leaving(db->node, db->name) != NULL ||
         new_files_has_open(db->node->new_files, db->name) || !db_claim(db, DB_FOR_OPEN)) {
-        db->retry_at = now(db);
+        db->retry_at = db_now(db);
         return;
     }
     worker_post(&db->worker, &open_job(db, open_run)->job);
@@ -445,7 +440,7 @@ int db_new(struct node *n, const char *name, struct db **out)
     db->node = n;
     snprintf(db->name, sizeof db->name, "%s", name);
     db->state = DB_IS_OPENING;
-    db->sleep.used_at = now(db);
+    db->sleep.used_at = db_now(db);
     db->worker.data = db;
     n->hooks->db_opened(db);
     db->next = n->dbs;
@@ -486,10 +481,10 @@ void db_rest(struct db *db)
     bool rests = db->state == DB_IS_GOOD || db->state == DB_IS_CLOSED;
 
     if (rests && !db->rest.is_due) {
-        db->rest.since = now(db);
+        db->rest.since = db_now(db);
     }
     db->rest.is_due = rests; /* what is not good has its jobs to be done first */
-    if (rests && db->pending.applied_open && now(db) - db->rest.since < REST_OPEN_MS) {
+    if (rests && db->pending.applied_open && db_now(db) - db->rest.since < REST_OPEN_MS) {
         db_pump(db); /* closing would forget what it has of a transaction */
         return;
     }
@@ -635,7 +630,7 @@ void db_retry(struct db *db)
     if (db->retry_at == 0 && db_is_idle(db) && !db->files.overwritten) {
         db_pump(db); /* the leader sends records ahead of a lock grant, which may never come */
     }
-    if (db->retry_at == 0 || now(db) < db->retry_at || db->files.overwritten) {
+    if (db->retry_at == 0 || db_now(db) < db->retry_at || db->files.overwritten) {
         return;
     }
     db->retry_at = 0;
@@ -675,7 +670,7 @@ void db_replayed(struct db *db)
 {
     db_follow_perms(db);
     if (db->state == DB_IS_OPENING && db->retry_at != 0) {
-        db->retry_at = now(db);
+        db->retry_at = db_now(db);
     }
     db->entry.strayed |= db->state == DB_IS_GOOD && db_has_strayed(db);
     if (db_may_claim(db, DB_FOR_IDENTIFY)) {

@@ -236,9 +236,6 @@ const char *db_why_not_created(int rc);
 struct db_row *db_add_row(struct node *n, const char *name, struct life life);
 
 /* Make it known and open its files. FLO_EXISTS, FLO_NOMEM. */
-int db_create(struct node *n, const char *name, struct db **out);
-
-/* The same, with its life. */
 int db_create_at(struct node *n, const char *name, struct life life, struct db **out);
 
 /* End it, deleting its files. Asynchronous; the object goes away by itself. Another

@@ -29,11 +29,6 @@
 
 #define RETRY_MS 1000
 
-static uint64_t now(const struct db *db)
-{
-    return uv_now(db->node->loop);
-}
-
 /* ---- Records ------------------------------------------------------------------ */
 
 static struct db_record *record_copy(const struct record *rec,
@@ -307,11 +302,11 @@ static void apply_failed(struct db *db, struct db_job *j)
                           log_quote("free some disk space; replication then resumes"));
             }
             db->pending.disk_full = true;
-            db->retry_at = now(db) + RETRY_MS;
+            db->retry_at = db_now(db) + RETRY_MS;
             give_back(db, j);
             break;
         case FLO_BUSY: /* another program has locked an empty database, or moved the files */
-            db->retry_at = now(db) + RETRY_MS;
+            db->retry_at = db_now(db) + RETRY_MS;
             give_back(db, j);
             db_files_found(db, j->files);
             break;
@@ -399,9 +394,9 @@ static struct db_record *take_pending(struct db *db)
 static void pump_good(struct db *db)
 {
     if (awaits_parcel(db)) {
-        db->retry_at = now(db) + RETRY_MS; /* or as soon as it is here: parcels.c */
+        db->retry_at = db_now(db) + RETRY_MS; /* or as soon as it is here: parcels.c */
     } else if (db_reopen_if_filled(db)) {
-        db->retry_at = now(db); /* the file may have this very content */
+        db->retry_at = db_now(db); /* the file may have this very content */
     } else if (db_claim(db, DB_FOR_APPLY)) {
         struct db_job *j = db_job_new(db, apply_run, apply_done);
 
@@ -510,7 +505,7 @@ static void pump_suspect(struct db *db)
 void db_pump(struct db *db)
 {
     db_follow_perms(db);
-    if (db->pending.head == NULL || now(db) < db->retry_at || !db_may_claim(db, DB_FOR_APPLY)) {
+    if (db->pending.head == NULL || db_now(db) < db->retry_at || !db_may_claim(db, DB_FOR_APPLY)) {
         return;
     }
     if (db->rest.is_due && !db->pending.applied_open) { /* it only ends the transaction that it has begun */
@@ -614,7 +609,7 @@ static void advance(struct db *db, const struct record *rec)
     db->fsm_pages = rec->n_pages;
     db->adoption.part_at = commit_id_is_part(rec->commit_id) &&
                           rec->origin != db->node->settings.id
-                      ? now(db)
+                      ? db_now(db)
                       : 0;
     db_note_outcome(db, rec->txid, rec->commit_id);
 }

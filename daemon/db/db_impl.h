@@ -50,6 +50,11 @@ struct db_job
     int rc;
 };
 
+static inline uint64_t db_now(const struct db *db)
+{
+    return uv_now(db->node->loop);
+}
+
 /* Is the node applying entries that it may have applied before it was restarted? */
 bool db_repeats_log(const struct db *db);
 

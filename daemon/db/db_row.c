@@ -148,11 +148,6 @@ int db_create_at(struct node *n, const char *name, struct life life, struct db *
     return FLO_OK;
 }
 
-int db_create(struct node *n, const char *name, struct db **out)
-{
-    return db_create_at(n, name, (struct life){0, LIFE_AT_LATEST}, out);
-}
-
 int db_cluster_takes(const struct node *n, const char *name, unsigned more, const char **why)
 {
     size_t count = n->catalog->rows.n + more, most = n->settings.max_databases;

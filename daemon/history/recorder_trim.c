@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/error.h"
 #include "daemon/history/recorder_impl.h"
 #include "lib/history/segment.h"
@@ -17,11 +18,6 @@
 static struct book *book_at(const struct recorder *r, size_t i)
 {
     return r->books.items[i];
-}
-
-static int64_t earlier(int64_t a, int64_t b)
-{
-    return a < b ? a : b;
 }
 
 /* ---- The files of one track ---------------------------------------------------------------- */

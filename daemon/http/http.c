@@ -398,6 +398,15 @@ void http_resume(struct http_request *req)
     for_each_server(h, server_wake);
 }
 
+void http_wake(void *data)
+{
+    struct http_request *req = data;
+
+    if (req->suspended) {
+        http_resume(req);
+    }
+}
+
 void http_progress(struct http_request *req)
 {
     push_deadline(req->http, conn_of(req->c));

@@ -292,6 +292,9 @@ enum MHD_Result http_send(struct MHD_Connection *c, unsigned code, struct MHD_Re
 void http_suspend(struct http_request *req);
 void http_resume(struct http_request *req);
 
+/* A callback that resumes the request, if it is suspended. */
+void http_wake(void *data);
+
 /* http.c: judge a long request again. Its token may have expired, or a file's mode may have changed. */
 bool http_is_still_allowed(struct http_request *req);
 

@@ -25,4 +25,9 @@ void sleep_ms(unsigned ms);
 /* Between a command's polls: briefly at first, and longer the longer it has been polling. One thread only. */
 void sleep_to_poll(unsigned most_ms);
 
+static inline int64_t earlier(int64_t a, int64_t b)
+{
+    return a < b ? a : b;
+}
+
 #endif

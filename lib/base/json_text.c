@@ -3,10 +3,6 @@
 
 #include <string.h>
 
-#define DEPTH_MAX 32
-#define KEY_BYTES 32
-#define DIGITS_MAX 15 /* a double holds them exactly */
-
 size_t json_text_plain(const char *text, size_t n)
 {
     size_t i = 0;

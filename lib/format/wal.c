@@ -247,7 +247,6 @@ void wal_index_set_tag(wal_region *index, uint64_t tag)
 
 #define SLOTS 8192u
 #define PER_REGION 4096u
-#define PER_REGION_0 (PER_REGION - FIRST_WORD)
 
 uint32_t wal_region_of(uint32_t frame)
 {

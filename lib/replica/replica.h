@@ -145,10 +145,6 @@ uint64_t replica_stamp_of(const char *path);
 /* Delete all the files of the replica. Whoever else has them open keeps them. */
 int replica_unlink(struct replica *r);
 
-/* The same, foreign content after it was copied; and close it. When that fails
- * (FLO_FULL, …) the files stay. */
-int replica_drop(struct replica *r);
-
 /* Copy the database in dir, with its WAL folded in, to FILE.kept-TIME
  * (UTC, like 20261220T034500Z): durable, and whole or not there. For what somebody may
  * have written, before anything replaces it. Works beside an open replica, on its
@@ -479,10 +475,8 @@ struct replica_view
 };
 
 /* Owner thread, cheap. FLO_DESYNCED unless GOOD. PRISTINE gives n_pages 0.
- * FLO_BUSY: a client has published a commit that is not settled yet; retry. */
-int replica_view_open(struct replica *r, struct replica_view *v);
-
-/* The same with the hashes of at most n pages from first on, so that a view of
+ * FLO_BUSY: a client has published a commit that is not settled yet; retry.
+ * It has the hashes of at most n pages from first on, so that a view of
  * a piece costs the same however large the database is. */
 int replica_view_open_part(struct replica *r, uint32_t first, uint32_t n,
                            struct replica_view *v);
@@ -500,7 +494,7 @@ int replica_view_check(const struct replica_view *v, uint32_t pgno,
 bool replica_view_in_wal(const struct replica_view *v, uint32_t pgno);
 
 /* Owner: the same question of one page, for when SQLite cannot open a view
- * because that page is wrong. FLO_CORRUPT; FLO_BUSY: as replica_view_open. */
+ * because that page is wrong. FLO_CORRUPT; FLO_BUSY: as replica_view_open_part. */
 int replica_check_page(struct replica *r, uint32_t pgno, bool *in_wal);
 
 /* Owner: the committed page as it is stored now. FLO_INVALID: there is none;
@@ -537,7 +531,7 @@ int replica_write_again(struct replica *r);
  * else is at it, readers hold it up, or replica_write_again has to come first.
  *
  * Background functions leave errmsg alone. While one runs, the owner may do
- * everything but replica_close, replica_drop and what makes the files anew:
+ * everything but replica_close, replica_discard and what makes the files anew:
  * replica_replace_begin with another page size or on BROKEN, and the first
  * transaction or replica_replace_begin on PRISTINE. */
 int replica_checkpoint(struct replica *r, bool *done);

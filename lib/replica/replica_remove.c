@@ -48,15 +48,6 @@ int replica_unlink(struct replica *r)
     return unlink_files(r, r->impl->path, all);
 }
 
-int replica_drop(struct replica *r)
-{
-    char kept[sizeof r->kept];
-    int rc = replica_discard(r, kept, sizeof kept);
-
-    replica_close(r);
-    return rc;
-}
-
 /* ---- Whose they are ----------------------------------------------------------------- */
 
 static struct pos_origin origin_of(const char *dir, const char *name)

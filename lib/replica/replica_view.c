@@ -195,11 +195,6 @@ static int copy_hashes(const struct replica *r, uint32_t first, uint32_t n,
     return FLO_OK;
 }
 
-int replica_view_open(struct replica *r, struct replica_view *v)
-{
-    return replica_view_open_part(r, 1, UINT32_MAX, v);
-}
-
 int replica_view_open_part(struct replica *r, uint32_t first, uint32_t n,
                            struct replica_view *v)
 {

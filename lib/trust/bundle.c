@@ -162,11 +162,6 @@ struct parsed
     unsigned n;
 };
 
-static gnutls_datum_t datum(const char *text)
-{
-    return (gnutls_datum_t){(unsigned char *)text, (unsigned)strlen(text)};
-}
-
 static bool parse_parts(const struct bundle *b, struct parsed *p)
 {
     gnutls_datum_t own = datum(b->certificate), key = datum(b->key);

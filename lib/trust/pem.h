@@ -3,6 +3,7 @@
 #define FLOTILLA_PEM_H
 
 #include <gnutls/gnutls.h>
+#include <string.h>
 
 #include "lib/trust/secret.h"
 
@@ -23,5 +24,10 @@ int pem_secrets(const char *text, struct secrets *s);
 
 /* Malloc'd; NULL: out of memory. */
 char *pem_print_secret(const uint8_t secret[SECRET_BYTES]);
+
+static inline gnutls_datum_t datum(const char *text)
+{
+    return (gnutls_datum_t){(unsigned char *)text, (unsigned)strlen(text)};
+}
 
 #endif

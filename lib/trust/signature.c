@@ -12,11 +12,6 @@
 #define VARIANT sodium_base64_VARIANT_URLSAFE_NO_PADDING
 #define RAW_MAX 80 /* ECDSA's, with P-256 */
 
-static gnutls_datum_t datum(const char *text)
-{
-    return (gnutls_datum_t){(unsigned char *)text, (unsigned)strlen(text)};
-}
-
 static bool decode_key(const char *text, size_t n, uint8_t key[crypto_sign_SEEDBYTES])
 {
     size_t got = 0;

@@ -7,7 +7,7 @@
 
 /* ---- Fields --------------------------------------------------------------- */
 
-static int put_blob(struct buf *out, struct wire_blob v)
+int wire_put_blob(struct buf *out, struct wire_blob v)
 {
     int rc = buf_put_u32(out, v.len);
     return rc != FLO_OK ? rc : buf_append(out, v.data, v.len);
@@ -25,7 +25,7 @@ int wire_put_str(struct buf *out, const char *s)
     return rc != FLO_OK ? rc : buf_append(out, s, n);
 }
 
-static struct wire_blob get_blob(struct cursor *c)
+struct wire_blob wire_get_blob(struct cursor *c)
 {
     uint32_t n = cursor_u32(c);
     const uint8_t *p = cursor_bytes(c, n);
@@ -55,7 +55,7 @@ void wire_get_str(struct cursor *c, wire_str out)
 #define PUT_u32(b, v) buf_put_u32(b, v)
 #define PUT_u64(b, v) buf_put_u64(b, v)
 #define PUT_str(b, v) wire_put_str(b, v)
-#define PUT_blob(b, v) put_blob(b, v)
+#define PUT_blob(b, v) wire_put_blob(b, v)
 #define F(type, name)                                      \
     if (rc == FLO_OK) {                                    \
         rc = PUT_##type(out, body->name);                  \
@@ -121,7 +121,7 @@ uint16_t wire_get_version(const uint8_t *message)
 #define GET_u32(c, v) v = cursor_u32(c)
 #define GET_u64(c, v) v = cursor_u64(c)
 #define GET_str(c, v) wire_get_str(c, v)
-#define GET_blob(c, v) v = get_blob(c)
+#define GET_blob(c, v) v = wire_get_blob(c)
 #define F(type, name) GET_##type(&c, body->name);
 #define M(NAME, member, number)                            \
     case MSG_##NAME: {                                     \

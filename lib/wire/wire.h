@@ -705,6 +705,8 @@ const char *wire_name(enum wire_type type);
 
 /* Strings inside blobs (ROWS cells, PROGRESS databases). */
 int wire_put_str(struct buf *out, const char *s);
+int wire_put_blob(struct buf *out, struct wire_blob v);
+struct wire_blob wire_get_blob(struct cursor *c);
 void wire_get_str(struct cursor *c, wire_str out);
 
 #endif

@@ -57,13 +57,6 @@ enum sql_class sql_class_of_slot(unsigned slot)
 
 /* ---- Encoding ------------------------------------------------------------ */
 
-static int put_blob(struct buf *out, struct wire_blob v)
-{
-    int rc = buf_put_u32(out, v.len);
-
-    return rc != FLO_OK ? rc : buf_append(out, v.data, v.len);
-}
-
 static int begin(struct buf *out, enum sql_type type)
 {
     int rc = buf_put_u32(out, 0);
@@ -118,8 +111,8 @@ int sql_encode_request(struct buf *out, const struct sql_request *r)
     PUT(wire_put_str(out, r->id))
     PUT(wire_put_str(out, r->baton))
     PUT(wire_put_str(out, r->next_baton))
-    PUT(put_blob(out, r->key))
-    PUT(put_blob(out, r->body))
+    PUT(wire_put_blob(out, r->key))
+    PUT(wire_put_blob(out, r->body))
     return end(out, at, rc);
 }
 
@@ -137,7 +130,7 @@ int sql_encode_answer(struct buf *out, const struct sql_answer *a)
     PUT(wire_put_str(out, a->field))
     PUT(wire_put_str(out, a->id))
     PUT(wire_put_str(out, a->message))
-    PUT(put_blob(out, a->body))
+    PUT(wire_put_blob(out, a->body))
     return end(out, at, rc);
 }
 
@@ -169,14 +162,6 @@ int sql_encode_cancel(struct buf *out, uint8_t slot)
 
 /* ---- Decoding ------------------------------------------------------------ */
 
-static struct wire_blob get_blob(struct cursor *c)
-{
-    uint32_t n = cursor_u32(c);
-    const uint8_t *p = cursor_bytes(c, n);
-
-    return (struct wire_blob){.data = p, .len = p != NULL ? n : 0};
-}
-
 static bool get_request(struct cursor *c, struct sql_request *r)
 {
     uint8_t op = cursor_u8(c), flags;
@@ -203,8 +188,8 @@ static bool get_request(struct cursor *c, struct sql_request *r)
     wire_get_str(c, r->id);
     wire_get_str(c, r->baton);
     wire_get_str(c, r->next_baton);
-    r->key = get_blob(c);
-    r->body = get_blob(c);
+    r->key = wire_get_blob(c);
+    r->body = wire_get_blob(c);
     return op >= KV_LIST && op <= SQL_CURSOR && r->slot < SQL_SLOTS;
 }
 
@@ -222,7 +207,7 @@ static bool get_answer(struct cursor *c, struct sql_answer *a)
     wire_get_str(c, a->field);
     wire_get_str(c, a->id);
     wire_get_str(c, a->message);
-    a->body = get_blob(c);
+    a->body = wire_get_blob(c);
     return a->slot < SQL_SLOTS && a->status >= 200 && a->status <= 599 && stuck <= 1 &&
            a->move < SQL_CLASSES;
 }

@@ -862,7 +862,7 @@ static void look(struct replica *r)
     uint8_t *image = malloc(r->page_size);
     uint32_t pgno;
 
-    must_ok(replica_view_open(r, &v), r, "view_open");
+    must_ok(replica_view_open_part(r, 1, UINT32_MAX, &v), r, "view_open");
     for (pgno = 1; pgno <= v.n_pages; pgno++) {
         must_ok(replica_view_read(&v, pgno, image), r, "view_read");
         MUST(XXH3_64bits(image, 0) != 0 || v.hashes[pgno - 1] != 0);
@@ -904,6 +904,15 @@ static void client_truncates(struct replica *r)
     must_ok(replica_take_fence(r), r, "take_fence");
     must_ok(replica_check_foreign(r), r, "check_foreign");
     MUST(r->wal_frames == 0);
+}
+
+static int replica_drop(struct replica *r)
+{
+    char kept[sizeof r->kept];
+    int rc = replica_discard(r, kept, sizeof kept);
+
+    replica_close(r);
+    return rc;
 }
 
 static void operate(struct replica *r, const char *dir, char op,

@@ -38,7 +38,7 @@ static void put_record(uint32_t fragment, uint32_t from, uint32_t to)
     struct txn_builder b;
     struct buf *out;
 
-    REQUIRE(replica_view_open(&replica, &v) == FLO_OK);
+    REQUIRE(replica_view_open_part(&replica, 1, UINT32_MAX, &v) == FLO_OK);
     REQUIRE(txn_builder_init(&b, &right, 1u << 20) == FLO_OK);
     for (uint32_t pgno = from; pgno < to; pgno++) {
         bool is_new = pgno > v.n_pages;
@@ -136,7 +136,7 @@ static uint64_t checksum(void)
     uint8_t image[FIXTURE_PAGE];
     uint64_t sum = 0;
 
-    REQUIRE(replica_view_open(&replica, &v) == FLO_OK);
+    REQUIRE(replica_view_open_part(&replica, 1, UINT32_MAX, &v) == FLO_OK);
     for (uint32_t i = 1; i <= v.n_pages; i++) {
         REQUIRE(replica_view_read(&v, i, image) == FLO_OK);
         sum ^= page_hash(i, image, sizeof image);

@@ -2,7 +2,7 @@
  * its first byte says where it goes: 'F' the text of the file, 'W' the same in UTF-16,
  * 'E' an environment variable without FLOTILLA_, anything else a flag as it is.
  *
- *  - settings_parse says 0, 2 or -1, and one line on stderr when 2
+ *  - settings_parse_with says 0, 2 or -1, and one line on stderr when 2
  *  - accepted settings are within their limits, and this node is a member
  *  - what --print-config prints of accepted settings, read as a file, gives the
  *    same settings
@@ -84,7 +84,7 @@ static int parse(struct settings *s, int argc, char **argv, char **out,
     fflush(stdout);
     dup2(fds[0], 1);
     dup2(fds[1], 2);
-    rc = settings_parse(s, argc, argv);
+    rc = settings_parse_with(s, argc, argv, NULL);
     fflush(stdout);
     dup2(real[0], 1);
     dup2(real[1], 2);

@@ -41,7 +41,7 @@ int setup(void **state)
     f->n->upkeep->node = f->n;
     read_index_init(f->n);
     f->n->read_lease->node = f->n;
-    assert_int_equal(db_create(f->n, "app", &f->db), FLO_OK);
+    assert_int_equal(db_create_at(f->n, "app", (struct life){0, LIFE_AT_LATEST}, &f->db), FLO_OK);
     run_all(f->db);
     assert_int_equal(f->db->state, DB_IS_GOOD);
     *state = f;

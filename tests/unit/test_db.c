@@ -55,7 +55,7 @@ static void test_snapshot_before_open(void **state)
     struct fixture *f = *state;
     struct db *db;
 
-    assert_int_equal(db_create(f->n, "other", &db), FLO_OK);
+    assert_int_equal(db_create_at(f->n, "other", (struct life){0, LIFE_AT_LATEST}, &db), FLO_OK);
     db_restored(db, (struct position){5, 0x1234}, 1, 4096);
     run_all(db);
     assert_int_equal(db->state, DB_IS_DESYNCED);

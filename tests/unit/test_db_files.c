@@ -43,7 +43,7 @@ static void test_changed_while_closed(void **state)
         if (i != 2) {
             sqlite(f, i == 1 ? "PRAGMA user_version = 1" : "CREATE TABLE IF NOT EXISTS t(a)");
         }
-        assert_int_equal(db_create(f->n, "app", &f->db), FLO_OK);
+        assert_int_equal(db_create_at(f->n, "app", (struct life){0, LIFE_AT_LATEST}, &f->db), FLO_OK);
         run_all(f->db);
         assert_int_equal(f->db->state, DB_IS_SUSPECT);
         db_restored(f->db, first, 1, 4096);
@@ -60,7 +60,7 @@ static void test_dropped_while_closed(void **state)
     char path[64];
     struct db *db;
 
-    assert_int_equal(db_create(f->n, "other", &db), FLO_OK);
+    assert_int_equal(db_create_at(f->n, "other", (struct life){0, LIFE_AT_LATEST}, &db), FLO_OK);
     run_all(db);
     snprintf(path, sizeof path, "%s/other.db", f->dir);
     assert_int_equal(access(path, F_OK), 0);

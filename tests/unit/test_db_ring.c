@@ -105,7 +105,7 @@ static void test_rings_share(void **state)
     for (int k = 0; k < MORE; k++) {
         char name[8];
         snprintf(name, sizeof name, "m%d", k);
-        assert_int_equal(db_create(f->n, name, &more[k]), FLO_OK);
+        assert_int_equal(db_create_at(f->n, name, (struct life){0, LIFE_AT_LATEST}, &more[k]), FLO_OK);
         run_all(more[k]);
         db_desync(more[k], "as above");
     }

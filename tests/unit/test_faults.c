@@ -432,6 +432,15 @@ static void make_txn(unsigned txid)
     assert_int_equal(txn_builder_finish(b, pos[txid].checksum), FLO_OK);
 }
 
+static int replica_drop(struct replica *r)
+{
+    char kept[sizeof r->kept];
+    int rc = replica_discard(r, kept, sizeof kept);
+
+    replica_close(r);
+    return rc;
+}
+
 static int set_up(void **state)
 {
     const char *tmp = getenv("TMPDIR");
@@ -522,7 +531,7 @@ static void check_content(void)
 
     CHECK(rep.state == REPLICA_GOOD && txid >= 1 && txid <= TXNS);
     CHECK(position_equal(rep.position, pos[txid]));
-    CHECK(replica_view_open(&rep, &v) == FLO_OK);
+    CHECK(replica_view_open_part(&rep, 1, UINT32_MAX, &v) == FLO_OK);
     CHECK(v.n_pages == sizes[txid]);
     for (uint32_t i = 0; i < v.n_pages; i++) {
         CHECK(replica_view_read(&v, i + 1, image) == FLO_OK);
@@ -756,7 +765,7 @@ static int op_view(void)
 {
     struct replica_view v = {.n_pages = 77};
     uint8_t image[PAGE];
-    int rc = replica_view_open(&rep, &v);
+    int rc = replica_view_open_part(&rep, 1, UINT32_MAX, &v);
 
     if (rc != FLO_OK) {
         CHECK(v.n_pages == 77); /* untouched */

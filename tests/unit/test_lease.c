@@ -594,7 +594,7 @@ static void the_lock_of_an_empty_database_is_not_shared(void **state)
     struct db *db;
 
     (void)state;
-    assert_int_equal(db_create(w.f->n, "empty", &db), FLO_OK);
+    assert_int_equal(db_create_at(w.f->n, "empty", (struct life){0, LIFE_AT_LATEST}, &db), FLO_OK);
     run_all(db);
     m.lock.timeout_ms = PATIENT_MS;
     w.answers[0] = WAITS;
@@ -614,7 +614,7 @@ static void a_first_transaction_that_fails_costs_the_next_one_nothing(void **sta
     struct db *app = w.f->db;
 
     (void)state;
-    assert_int_equal(db_create(w.f->n, "empty", &w.f->db), FLO_OK);
+    assert_int_equal(db_create_at(w.f->n, "empty", (struct life){0, LIFE_AT_LATEST}, &w.f->db), FLO_OK);
     run_all(w.f->db);
     ask(0, 0);
     grant();

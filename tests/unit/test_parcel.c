@@ -209,7 +209,7 @@ static void check_at(struct replica *r, unsigned txid)
     if (txid == 0) {
         return;
     }
-    assert_int_equal(replica_view_open(r, &v), FLO_OK);
+    assert_int_equal(replica_view_open_part(r, 1, UINT32_MAX, &v), FLO_OK);
     assert_int_equal(v.n_pages, c->n);
     for (uint32_t i = 0; i < c->n; i++) {
         assert_int_equal(replica_view_read(&v, i + 1, image), FLO_OK);

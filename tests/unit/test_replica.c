@@ -1782,7 +1782,7 @@ static void test_newer_schema(void **state)
     assert_true(position_equal(pair.a.position, p));
     assert_int_equal(pair.b.state, REPLICA_GOOD);
     assert_true(position_equal(pair.b.position, p));
-    assert_int_equal(replica_view_open(&pair.b, &v), FLO_OK);
+    assert_int_equal(replica_view_open_part(&pair.b, 1, UINT32_MAX, &v), FLO_OK);
     replica_view_close(&v);
     pair_close();
 }
@@ -1792,7 +1792,7 @@ static void replace_by(struct replica *r, struct replica *source)
     uint8_t *image = malloc(65536);
     struct replica_view v;
 
-    assert_int_equal(replica_view_open(source, &v), FLO_OK);
+    assert_int_equal(replica_view_open_part(source, 1, UINT32_MAX, &v), FLO_OK);
     assert_int_equal(replica_replace_begin(r, v.page_size), FLO_OK);
     for (uint32_t pgno = 1; pgno <= v.n_pages; pgno++) {
         assert_int_equal(replica_view_read(&v, pgno, image), FLO_OK);
@@ -1871,7 +1871,7 @@ static void test_replace(void **state)
         assert_int_equal(b.state, round == 0   ? REPLICA_PRISTINE
                                   : round == 3 ? REPLICA_BROKEN
                                                : REPLICA_SUSPECT);
-        assert_int_equal(replica_view_open(&a, &v), FLO_OK);
+        assert_int_equal(replica_view_open_part(&a, 1, UINT32_MAX, &v), FLO_OK);
         assert_int_equal(replica_replace_begin(&b, v.page_size), FLO_OK);
         for (pgno = v.n_pages; pgno >= 1; pgno--) {
             assert_int_equal(replica_view_read(&v, pgno, image), FLO_OK);
@@ -2120,11 +2120,11 @@ static void test_views(void **state)
                 }
                 assert_int_equal(replica_checkpoint(&r, &done), FLO_OK);
                 assert_true(done);
-                assert_int_equal(replica_view_open(&r, &v[0]), FLO_OK);
+                assert_int_equal(replica_view_open_part(&r, 1, UINT32_MAX, &v[0]), FLO_OK);
                 assert_int_equal(replica_restart_wal(&r), FLO_BUSY);
                 assert_int_equal(replica_restart_wal_now(&r), FLO_OK);
             }
-            assert_int_equal(replica_view_open(&r, &v[i]), FLO_OK);
+            assert_int_equal(replica_view_open_part(&r, 1, UINT32_MAX, &v[i]), FLO_OK);
             assert_int_equal(replica_checkpoint(&r, &done), FLO_OK);
             for (k = 0; k <= i; k++) {
                 uint32_t pgno;

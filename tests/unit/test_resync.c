@@ -1016,7 +1016,7 @@ static void publish_behind(uint32_t id)
     struct replica_view v;
     uint8_t image[4096];
 
-    assert_int_equal(replica_view_open(&w->db[1].replica, &v), FLO_OK);
+    assert_int_equal(replica_view_open_part(&w->db[1].replica, 1, UINT32_MAX, &v), FLO_OK);
     assert_int_equal(replica_replace_begin(r, v.page_size), FLO_OK);
     for (uint32_t pgno = v.n_pages; pgno >= 1; pgno--) {
         assert_int_equal(replica_view_read(&v, pgno, image), FLO_OK);

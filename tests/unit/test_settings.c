@@ -1,6 +1,6 @@
 /* Settings: precedence, where values come from, and every error line.
  *
- * settings_parse prints to stdout and stderr and reads the environment, so each
+ * settings_parse_with prints to stdout and stderr and reads the environment, so each
  * case runs in a forked child with both redirected to files. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -94,7 +94,7 @@ static void child(const char *line)
     }
     redirect(STDOUT_FILENO, "out");
     redirect(STDERR_FILENO, "err");
-    rc = settings_parse(&got, argc, argv);
+    rc = settings_parse_with(&got, argc, argv, NULL);
     f = fopen(path_of("got"), "w");
     fwrite(&got, sizeof got, 1, f);
     fclose(f);
@@ -102,7 +102,7 @@ static void child(const char *line)
     _exit(rc & 0xff);
 }
 
-/* The exit code of settings_parse, -1 for "go on". */
+/* The exit code of settings_parse_with, -1 for "go on". */
 static int parse(const char *line)
 {
     int status;
@@ -646,7 +646,7 @@ static void reloading(void **state)
 
     (void)state;
     snprintf(flag, sizeof flag, "--config=%s", write_file("min_free = 1; max_clients = 3;"));
-    assert_int_equal(settings_parse(&s, 6, argv), -1);
+    assert_int_equal(settings_parse_with(&s, 6, argv, NULL), -1);
     assert_true(reload(&s));
     write_file("min_free = 5000000000; max_clients = 4; cluster = \"other\"; scrub_rate = 1;");
     assert_true(reload(&s));

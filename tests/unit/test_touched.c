@@ -232,7 +232,7 @@ static void a_view_of_an_emptied_file_leaves_the_wal(void **state)
 
     (void)state;
     assert_int_equal(truncate(path, 0), 0);
-    assert_int_equal(replica_view_open(&rep, &view), FLO_IO);
+    assert_int_equal(replica_view_open_part(&rep, 1, UINT32_MAX, &view), FLO_IO);
     assert_true(replica_in_place(&rep));
 }
 

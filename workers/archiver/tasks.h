@@ -104,11 +104,6 @@ static inline bool is_set_back(void)
     return aging_reach(&all.roster.aging) < all.stored_reach_us;
 }
 
-static inline int64_t earlier(int64_t a, int64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* ---- tasks.c; with the lock, once there are threads ---- */
 
 void say(const char *word, const char *text);

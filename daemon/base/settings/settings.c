@@ -620,11 +620,6 @@ int settings_read(struct parse *p, struct settings *s, int argc, char **argv)
     return rc;
 }
 
-int settings_parse(struct settings *s, int argc, char **argv)
-{
-    return settings_parse_with(s, argc, argv, NULL);
-}
-
 int settings_parse_with(struct settings *s, int argc, char **argv, int (*check)(const struct settings *s))
 {
     struct parse p;

@@ -108,10 +108,8 @@ struct settings
 /* Parse flags, environment and file. Returns -1 to go on, else the exit code:
  * 0 after --help, --version, --check or --print-config; 2 after printing one
  * clear line on stderr (unknown flag or key, with file and line; bad value;
- * wrong member list: empty, duplicate id or address, own id missing). */
-int settings_parse(struct settings *s, int argc, char **argv);
-
-/* The same with one more check, before anything is printed. It returns 0 or the exit code. */
+ * wrong member list: empty, duplicate id or address, own id missing).
+ * check, unless NULL, is called before anything is printed, and returns 0 or the exit code. */
 int settings_parse_with(struct settings *s, int argc, char **argv, int (*check)(const struct settings *s));
 
 /* One line on stderr, plain text. Returns 2, the exit code. */
@@ -155,7 +153,7 @@ void settings_view(const struct settings *s, size_t i, struct setting_view *out)
  * there is one like it. False: there are none. */
 bool settings_unknown(char *text, size_t size);
 
-/* This node's entry in members; never NULL after settings_parse. */
+/* This node's entry in members; never NULL after settings_parse_with. */
 const struct member *settings_self(const struct settings *s);
 
 /* The address in "1-3=name:port"; NULL: members has no such range. */

@@ -36,11 +36,6 @@
 #define OPEN_WAIT_MS 500 /* for fence and WRITE lock; then again */
 #define RETRY_MS 1000
 
-static uint64_t now(const struct db *db)
-{
-    return uv_now(db->node->loop);
-}
-
 bool db_repeats_log(const struct db *db)
 {
     return !db->node->replayed && raft_last_applied(&db->node->raft) < db->node->start_index;
@@ -213,7 +208,7 @@ static void remove_done(struct job *job)
                  log_quote("the database was dropped, but its files could not be "
                            "removed yet; retrying"));
     }
-    db->retry_at = now(db) + RETRY_MS;
+    db->retry_at = db_now(db) + RETRY_MS;
 }
 
 /* On this thread if it is quick and the worker idle: whoever opens the name next finds
@@ -222,7 +217,7 @@ void db_remove_files(struct db *db, bool open)
 {
     struct db_job *j;
 
-    if (db->removal.stage != REMOVAL_WAITS || db->use.owner == DB_FOR_END || now(db) < db->retry_at) {
+    if (db->removal.stage != REMOVAL_WAITS || db->use.owner == DB_FOR_END || db_now(db) < db->retry_at) {
         return;
     }
     removal_enter(&db->removal, REMOVAL_RUNS);

@@ -53,11 +53,6 @@ struct db_seed
 
 static void go_on(struct db_seed *b);
 
-static uint64_t now(const struct db *db)
-{
-    return uv_now(db->node->loop);
-}
-
 /* ---- One part ------------------------------------------------------------------------ */
 
 static void proposed(struct proposal *p, int rc, uint64_t txid)
@@ -71,7 +66,7 @@ static void proposed(struct proposal *p, int rc, uint64_t txid)
         b->db->adoption.sent_page_size = 0;
     } else {
         b->at = (struct position){0}; /* what the log says */
-        b->quiet_until = now(b->db) + RETRY_MS;
+        b->quiet_until = db_now(b->db) + RETRY_MS;
     }
     txn_builder_close(&b->part);
     if (rc == FLO_OK) {
@@ -155,7 +150,7 @@ static void make_done(struct job *job)
         propose(b);
     } else {
         txn_builder_close(&b->part);
-        b->quiet_until = now(db) + RETRY_MS;
+        b->quiet_until = db_now(db) + RETRY_MS;
         b->has_changed = b->rc == FLO_CORRUPT;
         not_made(db, b->rc);
     }
@@ -170,7 +165,7 @@ static bool may_make(const struct db_seed *b)
     const struct db *db = b->db;
 
     return !b->proposal.active && b->at.checksum != db->applied.checksum &&
-           now(db) >= b->quiet_until && !db_is_coming(db) &&
+           db_now(db) >= b->quiet_until && !db_is_coming(db) &&
            (!b->synced || may_propose(b)); /* the first tells whose content it is */
 }
 
@@ -184,7 +179,7 @@ static void go_on(struct db_seed *b)
 {
     struct db *db = b->db;
 
-    if (b->has_changed && now(db) >= b->quiet_until) {
+    if (b->has_changed && db_now(db) >= b->quiet_until) {
         if (b->has_sent) {
             db->adoption.sent_page_size = db->page_size;
         }
@@ -224,7 +219,7 @@ bool db_seed(struct db *db)
             return true;
         }
         b->db = db;
-        b->started_at = now(db);
+        b->started_at = db_now(db);
         db->adoption.seed = b;
         node_changed(db->node);
     }
@@ -242,7 +237,7 @@ void db_seed_end(struct db *db)
     if (db->state == DB_IS_GOOD && b->synced) {
         log_info("file_adopted", "db=%s txid=%llu pages=%u ms=%llu", log_db(db->name),
                  (unsigned long long)db->applied.txid, db->n_pages,
-                 (unsigned long long)(now(db) - b->started_at));
+                 (unsigned long long)(db_now(db) - b->started_at));
     }
     db->adoption.seed = NULL;
     if (b->proposal.active) {
@@ -263,5 +258,5 @@ bool db_is_durable_part(const struct db *db)
 
 bool db_is_coming(const struct db *db)
 {
-    return db->adoption.part_at != 0 && now(db) - db->adoption.part_at < COMING_MS;
+    return db->adoption.part_at != 0 && db_now(db) - db->adoption.part_at < COMING_MS;
 }

@@ -16,11 +16,6 @@
 #define NEEDED_MS 500
 #define BLOCKS_MS 10000 /* for a node that is only restarting to come back */
 
-static uint64_t now(const struct db *db)
-{
-    return uv_now(db->node->loop);
-}
-
 void db_lack(struct db *db)
 {
     if (db->row != NULL) {
@@ -68,7 +63,7 @@ static void sync_done(struct job *job)
 
     db_read_end(db, DB_READER_SYNC);
     db->node->catalog->n_syncing--;
-    db->lack.sync_at = j->rc == FLO_OK ? 0 : now(db) + RETRY_MS; /* checkpoint.c reports and mends that */
+    db->lack.sync_at = j->rc == FLO_OK ? 0 : db_now(db) + RETRY_MS; /* checkpoint.c reports and mends that */
     if (j->rc == FLO_OK && db->state == DB_IS_GOOD) {
         db_synced(db, j->identity.txid);
         node_tick_soon(db->node); /* tells the leader */
@@ -81,7 +76,7 @@ void db_sync_if_caught_up(struct db *db)
     struct catalog *c = db->node->catalog;
     struct db_job *j;
 
-    if (db->applied.txid < db->row->needs_txid || now(db) < db->lack.sync_at || c->n_syncing == SYNCS_MAX ||
+    if (db->applied.txid < db->row->needs_txid || db_now(db) < db->lack.sync_at || c->n_syncing == SYNCS_MAX ||
         !db_may_read(db, DB_READER_SYNC)) {
         return;
     }
@@ -128,7 +123,7 @@ bool db_has_no_supplier(const struct db *db)
 {
     uint64_t sure_at = db->lack.lost_since + LOST_MS;
 
-    return (db->row->pages == PAGES_LOST && now(db) >= sure_at && is_lost(db, sure_at)) ||
+    return (db->row->pages == PAGES_LOST && db_now(db) >= sure_at && is_lost(db, sure_at)) ||
            (db->state == DB_IS_SUSPECT && db_lacks_content(db) && !resync_has_source(db)) ||
            (db->scrub.unrepaired && db->scrub.found.has_failed_as_source) || log_tail_drops(db) ||
            raft_guard_has(db->node->guard, db->lack.drop);
@@ -146,9 +141,9 @@ static bool is_adopting(const struct db *db)
 static void look_at_files(struct db *db)
 {
     if (db->lack.unopened_since == 0 || !db_cannot_open(db) || db_lacks_content(db)) {
-        db->lack.unopened_since = now(db);
+        db->lack.unopened_since = db_now(db);
     }
-    db->lack.is_unopenable = now(db) - db->lack.unopened_since >= UNOPENED_MS;
+    db->lack.is_unopenable = db_now(db) - db->lack.unopened_since >= UNOPENED_MS;
     if (db->lack.is_unopenable) {
         db_lack(db);
     }
@@ -159,7 +154,7 @@ static void look_at(struct db *db)
     enum row_pages pages = needs_repair(db) && !db->lack.is_intact && is_lost(db, 0) ? PAGES_LOST : PAGES_LACKING;
 
     if (db->row->pages != pages) {
-        db->lack.lost_since = now(db);
+        db->lack.lost_since = db_now(db);
         catalog_set_pages(db->node->catalog, db->row, pages);
     }
     if (is_adopting(db)) {
@@ -197,7 +192,7 @@ static void open_for(struct node *n, const struct peer *p)
 
 bool db_must_be_open(const struct db *db)
 {
-    return now(db) < db->lack.needed_until || (db->row != NULL && db->row->needs_txid != 0);
+    return db_now(db) < db->lack.needed_until || (db->row != NULL && db->row->needs_txid != 0);
 }
 
 static bool is_only_source(const struct db *db)
@@ -222,13 +217,13 @@ static void look_whether_it_blocks(struct db *db)
     if (db->state != DB_IS_OPENING || !voters_await_pages(n) || !(is_needed_here || is_only_source(db))) {
         db->lack.blocks_since = 0;
     } else if (db->lack.blocks_since == 0) {
-        db->lack.blocks_since = now(db);
+        db->lack.blocks_since = db_now(db);
     }
 }
 
 bool db_blocks_commits(const struct db *db)
 {
-    return db->lack.blocks_since != 0 && now(db) - db->lack.blocks_since >= BLOCKS_MS;
+    return db->lack.blocks_since != 0 && db_now(db) - db->lack.blocks_since >= BLOCKS_MS;
 }
 
 /* Ordinarily the log's replay decides what a suspect replica is. Here the replay waits for the replica. */

@@ -24,11 +24,6 @@
 #define LOOK_MS 250
 #define QUIET_MS 1000
 
-static uint64_t now(const struct db *db)
-{
-    return uv_now(db->node->loop);
-}
-
 /* ---- Is it so? ----------------------------------------------------------------- */
 
 static void check_run(struct job *job)
@@ -77,7 +72,7 @@ void db_overwritten(struct db *db)
                              "Readers wait until it is repaired from another node; the program's "
                              "data is kept beside it. To restore a backup, use flotilla restore"));
     db->files.overwritten = true;
-    db->files.written_at = now(db);
+    db->files.written_at = db_now(db);
     db->files.look_at = 0;
     db_set_state(db, DB_IS_OPENING);
     db_tell(db);
@@ -137,18 +132,18 @@ static void hide_done(struct job *job)
     db->files.looking = false;
     if (j->writing != db->files.writing) {
         db->files.writing = j->writing;
-        db->files.written_at = now(db);
+        db->files.written_at = db_now(db);
     }
     free(j);
 }
 
 void db_await_writer(struct db *db)
 {
-    if (db->files.looking || db_has_job(db) || now(db) < db->files.look_at) {
+    if (db->files.looking || db_has_job(db) || db_now(db) < db->files.look_at) {
         return;
     }
-    db->files.look_at = now(db) + LOOK_MS;
-    if (now(db) - db->files.written_at >= QUIET_MS && db_claim(db, DB_FOR_LET_GO)) {
+    db->files.look_at = db_now(db) + LOOK_MS;
+    if (db_now(db) - db->files.written_at >= QUIET_MS && db_claim(db, DB_FOR_LET_GO)) {
         worker_post(&db->worker, &db_job_new(db, let_go_run, let_go_done)->job);
     } else {
         db->files.looking = true;

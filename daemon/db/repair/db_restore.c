@@ -26,11 +26,6 @@
 #define LOOK_MS 250 /* for each CATALOG_FEW that are open */
 #define RETRY_MS 1000
 
-static uint64_t now(const struct db *db)
-{
-    return uv_now(db->node->loop);
-}
-
 /* ---- Putting them back ------------------------------------------------------------ */
 
 static void restore_run(struct job *job)
@@ -44,7 +39,7 @@ static void open_later(struct db *db)
 {
     db->files.displaced = false;
     db->why[0] = '\0';
-    db->retry_at = now(db);
+    db->retry_at = db_now(db);
     db_set_state(db, DB_IS_OPENING);
 }
 
@@ -57,7 +52,7 @@ void db_restore_failed(struct db *db, int rc)
                             "still has the content and is retrying"));
     }
     db->files.restore_failing = true;
-    db->files.look_at = now(db) + RETRY_MS;
+    db->files.look_at = db_now(db) + RETRY_MS;
 }
 
 static void restore_done(struct job *job)
@@ -197,14 +192,14 @@ void db_look_for_files(struct db *db)
         db_await_writer(db);
         return;
     }
-    if (db->state != DB_IS_GOOD || now(db) < db->files.look_at || db->files.looking) {
+    if (db->state != DB_IS_GOOD || db_now(db) < db->files.look_at || db->files.looking) {
         return;
     }
     if (db->files.displaced) {
         restore(db);
         return;
     }
-    db->files.look_at = now(db) + (uint64_t)LOOK_MS * (1 + db->node->catalog->n_open / CATALOG_FEW);
+    db->files.look_at = db_now(db) + (uint64_t)LOOK_MS * (1 + db->node->catalog->n_open / CATALOG_FEW);
     if (db_reopen_if_filled(db)) {
         return;
     }

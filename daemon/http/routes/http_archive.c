@@ -77,15 +77,6 @@ static void put_member(struct archive *a, const struct backup_info *info)
     a->left = info->bytes; /* pages are whole blocks */
 }
 
-static void on_wake(void *data)
-{
-    struct http_request *req = data;
-
-    if (req->suspended) {
-        http_resume(req);
-    }
-}
-
 static void end_backup(struct http_request *req)
 {
     if (req->backup != NULL) {
@@ -104,7 +95,7 @@ static void count_due(struct archive *a, const struct catalog *c)
     }
 }
 
-/* The next member's headers, or the archive's end. FLO_STALE: not yet, on_wake follows. */
+/* The next member's headers, or the archive's end. FLO_STALE: not yet, http_wake follows. */
 static int go_on(struct archive *a)
 {
     struct http_request *req = a->req;
@@ -124,7 +115,7 @@ static int go_on(struct archive *a)
     }
     if (row != NULL) {
         a->n_due -= row->created <= a->newest;
-        rc = backup_begin(req->node, a->walk.after, want, on_wake, req, &req->backup);
+        rc = backup_begin(req->node, a->walk.after, want, http_wake, req, &req->backup);
     }
     rc = rc == FLO_OK ? backup_info(req->backup, &info) : rc;
     if (rc == FLO_OK && !info.current) { /* the client could not tell from the archive */

@@ -88,15 +88,6 @@ static enum MHD_Result refused(struct http_request *req, int rc)
     return http_reply_refusal(req->c, refusals, rc, explain(rc), NULL);
 }
 
-static void on_wake(void *data)
-{
-    struct http_request *req = data;
-
-    if (req->suspended) {
-        http_resume(req);
-    }
-}
-
 static ssize_t on_read(void *cls, uint64_t pos, char *buf, size_t n)
 {
     struct http_request *req = cls;
@@ -196,7 +187,7 @@ enum MHD_Result http_backup(struct http_request *req, const char *name,
         rc = FLO_BEFORE_TOKEN;
     }
     if (rc == FLO_OK && req->backup == NULL) {
-        rc = backup_begin(req->node, name, want, on_wake, req, &req->backup);
+        rc = backup_begin(req->node, name, want, http_wake, req, &req->backup);
     }
     if (rc == FLO_OK) {
         rc = backup_info(req->backup, &info);

@@ -302,15 +302,6 @@ static void read_arguments(struct MHD_Connection *connection, struct arguments *
     }
 }
 
-static void on_wake(void *data)
-{
-    struct http_request *req = data;
-
-    if (req->suspended) {
-        http_resume(req);
-    }
-}
-
 static void end_stream(void *task)
 {
     struct stream *s = task;
@@ -351,7 +342,7 @@ enum MHD_Result http_changes(struct http_request *req, const char *path, const c
     (void)path;
     (void)method;
     if (req->task == NULL) {
-        struct arguments a = {{.is_admin = req->role == ROLE_ADMIN, .wake = on_wake, .data = req}, .from = "now"};
+        struct arguments a = {{.is_admin = req->role == ROLE_ADMIN, .wake = http_wake, .data = req}, .from = "now"};
 
         a.consumer.claim = req->claim;
         a.consumer.query.history_from = req->history_from;

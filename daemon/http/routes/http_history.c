@@ -28,15 +28,6 @@ static const struct http_refusal refusals[] = {
     {-1, MHD_HTTP_INTERNAL_SERVER_ERROR, "internal"},
 };
 
-static void on_done(void *data)
-{
-    struct http_request *req = data;
-
-    if (req->suspended) {
-        http_resume(req);
-    }
-}
-
 bool http_may_read_past(struct http_request *req, const char *name, enum MHD_Result *result)
 {
     if (catalog_find(req->node->catalog, name) != NULL) {
@@ -70,7 +61,7 @@ bool http_moment(struct http_request *req, const char *name, const char *at, uns
     int rc = FLO_OK;
 
     if (req->moment == NULL) {
-        rc = moment_begin(req->node, &q, on_done, req, &req->moment, &why);
+        rc = moment_begin(req->node, &q, http_wake, req, &req->moment, &why);
     }
     if (rc == FLO_OK && req->moment->state != MOMENT_DONE) {
         http_suspend(req);
@@ -213,7 +204,7 @@ enum MHD_Result http_dropped(struct http_request *req, const char *path, const c
         return result;
     }
     if (req->task == NULL) {
-        req->task = dropped_begin(req->node, on_done, req);
+        req->task = dropped_begin(req->node, http_wake, req);
         req->end_task = end_search;
     }
     if (req->task == NULL) {

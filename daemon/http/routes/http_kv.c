@@ -350,18 +350,9 @@ static bool fill_job(struct http_request *req, const struct method *m,
     return true;
 }
 
-static void on_done(void *data)
-{
-    struct http_request *req = data;
-
-    if (req->suspended) {
-        http_resume(req);
-    }
-}
-
 enum MHD_Result http_kv_submit(struct http_request *req, uint32_t other_node)
 {
-    req->kv->done = on_done;
+    req->kv->done = http_wake;
     req->kv->data = req;
     if (other_node != 0 ? !relay_submit(req, other_node) : !sql_submit(req->kv)) {
         return http_kv_reply(req);
