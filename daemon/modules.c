@@ -86,7 +86,9 @@ void modules_peer_down(struct node *n, uint32_t id)
 
 bool modules_hear(struct node *n, uint32_t from, const struct wire_msg *msg)
 {
-    assert(msg->type < MODULE_MESSAGES);
+    if (msg->type >= MODULE_MESSAGES) {
+        return false;
+    }
     if (hearers[msg->type] == nullptr) { /* looked up once, because commits pass here */
         FOR_MODULES(m) {
             if (m->hear[msg->type] != nullptr) {

@@ -34,7 +34,7 @@ enum stop_stage {
     STOP_STAGES
 };
 
-#define MODULE_MESSAGES 128 /* more than any enum wire_type */
+#define MODULE_MESSAGES 128
 
 struct module
 {

@@ -2,23 +2,23 @@
  *
  * Each folder uses only those before it in this list; tests/layers checks that:
  *
- *   status/   what is healthy: pure rules over plain data
- *   base/     links, settings, certificates, local users, budgets, threads, watchdog; this file
- *   journal/  raft's log, term, vote and snapshots on the disk
- *   migrate/  raft's files of the first release, read once
+ *   status/    what is healthy: pure rules over plain data
+ *   base/      links, settings, certificates, local users, budgets, threads, watchdog; this file
+ *   journal/   raft's log, term, vote and snapshots on the disk
+ *   migrate/   raft's files of the first release, read once
  *   transport/ the connections between nodes
- *   raft/     libraft, its guards, and its messages
- *   members/  who they are, their health, and requests to them and to the leader
- *   db/       the catalog, replicas, large transactions, resync, who counts for a commit, checkpoints, adoption
- *   history/  what the databases were: tracks, moments, the archiver
- *   config/   the cluster's settings, and changes of settings while the node runs
- *   programs/ the leases of programs that run on one node at a time
- *   leader/   what the leader does: the write locks, proposals, changes of members, guests
- *   sql/      the queues of SQL over HTTP and of the key-value API, and their worker processes
- *   changes/  streams of changed rows: their worker processes, cursors and consumers
- *   writers/  this node's leases of write locks, its clients' turns, and their commits
- *   clients/  sessions of the extension; draining
- *   http/     HTTP
+ *   raft/      libraft, its guards, and its messages
+ *   members/   who they are, their health, and requests to them and to the leader
+ *   db/        the catalog, replicas, large transactions, resync, who counts for a commit, checkpoints, adoption
+ *   history/   what the databases were: tracks, moments, the archiver
+ *   config/    the cluster's settings, and changes of settings while the node runs
+ *   programs/  the leases of programs that run on one node at a time
+ *   leader/    what the leader does: the write locks, proposals, changes of members, guests
+ *   sql/       the queues of SQL over HTTP and of the key-value API, and their worker processes
+ *   changes/   streams of changed rows: their worker processes, cursors and consumers
+ *   writers/   this node's leases of write locks, its clients' turns, and their commits
+ *   clients/   sessions of the extension; draining
+ *   http/      HTTP
  *
  * The files in daemon/ itself start and connect these (modules.h, hooks.c).
  *

@@ -102,6 +102,14 @@ class TestLayers(InAFolder):
     def test_the_wrong_direction_fails(self):
         self.assertIn("lib/base/a.c needs ext/a.h", self.complaints({"lib/base/a.c": '#include "ext/a.h"\n'}))
 
+    def test_a_part_may_have_folders(self):
+        self.assertEqual(self.complaints({"ext/lock/a.c": '#include "ext/commit/a.h"\n'}), "")
+        self.assertIn("needs daemon/http/routes/a.h", self.complaints({"daemon/db/log/a.c": '#include "daemon/http/routes/a.h"\n'}))
+
+    def test_a_crowded_folder_fails(self):
+        self.assertEqual(self.complaints({f"ext/{i}.c": "" for i in range(29)}), "")
+        self.assertIn("ext has 31 C files", self.complaints({"ext/more.c": ""}))
+
     def test_an_unknown_folder_fails(self):
         complaints = self.complaints({"alien/a.c": "", "daemon/new/a.h": ""})
         self.assertRegex(complaints, "^alien: .*\ndaemon/new: ")

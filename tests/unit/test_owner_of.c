@@ -1,4 +1,4 @@
-/* Whose connection is it (daemon/http/owner_of.c)? Both ways to ask the kernel say the same, of
+/* Whose connection is it (daemon/base/owner_of.c)? Both ways to ask the kernel say the same, of
  * IPv4 and IPv6, and nothing of a connection that is not there. */
 #include <setjmp.h>
 #include <stdarg.h>
