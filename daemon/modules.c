@@ -9,9 +9,10 @@
 static const struct module *const modules[] = {MODULES(M) nullptr};
 #undef M
 
-#define FOR_MODULES(m) for (const struct module *const *at = modules, *m = *at; (m) != nullptr; (m) = *++at)
+/* Runs its body with each module as m. */
+#define FOR_MODULES for (const struct module *const *at = modules, *m = *at; m != nullptr; m = *++at)
 #define CALL_ALL(function, ...)       \
-    FOR_MODULES(m) {                  \
+    FOR_MODULES {                     \
         if (m->function != nullptr) { \
             m->function(__VA_ARGS__); \
         }                             \
@@ -28,11 +29,11 @@ struct node *modules_new_node(void)
 {
     size_t used = aligned(sizeof(struct node)), size = used;
 
-    FOR_MODULES(m) {
+    FOR_MODULES {
         size += aligned(m->size);
     }
     char *block = calloc(1, size);
-    FOR_MODULES(m) {
+    FOR_MODULES {
         if (block != nullptr && m->size != 0) {
             memcpy(block + m->place, &(void *){block + used}, sizeof(void *));
             used += aligned(m->size);
@@ -46,7 +47,7 @@ int modules_start(struct node *n)
     int rc = 0;
 
     for (enum start_stage stage = START_STATE; stage < START_STAGES; stage++) {
-        FOR_MODULES(m) {
+        FOR_MODULES {
             rc = rc == 0 && m->start[stage] != nullptr ? m->start[stage](n) : rc;
         }
     }
@@ -65,7 +66,7 @@ void modules_tick(struct node *n)
 
 bool modules_are_busy(const struct node *n)
 {
-    FOR_MODULES(m) {
+    FOR_MODULES {
         if (m->is_busy != nullptr && m->is_busy(n)) {
             return true;
         }
@@ -90,7 +91,7 @@ bool modules_hear(struct node *n, uint32_t from, const struct wire_msg *msg)
         return false;
     }
     if (hearers[msg->type] == nullptr) { /* looked up once, because commits pass here */
-        FOR_MODULES(m) {
+        FOR_MODULES {
             if (m->hear[msg->type] != nullptr) {
                 assert(hearers[msg->type] == nullptr);
                 hearers[msg->type] = m;
