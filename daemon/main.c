@@ -1,7 +1,6 @@
 /* flotillad: hosts one node. Exit codes: 0 stopped, 2 usage or configuration
- * or something is in use, 75 see start_failed(); doc/flotillad.8. Started by itself with
- * --watchdog-of, it is the daemon's watchdog; daemon/base/watchdog.h. For --fork-data and --leave-data, see
- * daemon/fork.h and daemon/leave.h. */
+ * or something is in use, 75 see start_failed(); doc/flotillad.8. For --fork-data and --leave-data,
+ * see daemon/fork.h and daemon/leave.h. */
 #include <assert.h>
 #include <malloc.h>
 #include <pthread.h>
@@ -122,7 +121,7 @@ static int choose_code(const struct settings *s)
     if (!library_choose(s->sqlite_library, s->sqlite_extensions, s->argv, why) || !library_check(why)) {
         return settings_fail("%s", why);
     }
-    int rc = worker_program_open(why, sizeof why);
+    int rc = s->recover[0] != '\0' ? FLO_OK : worker_program_open(why, sizeof why); /* a recovery starts no worker */
     return rc == FLO_OK ? 0 : start_failed(rc, why);
 }
 
@@ -140,9 +139,6 @@ int main(int argc, char **argv)
     uv_loop_t loop;
     int code;
 
-    if (argc > 1 && strcmp(argv[1], WATCHDOG_FLAG) == 0) {
-        return watchdog_main(argc, argv);
-    }
     if (argc == 3 && strcmp(argv[1], FORK_DATA_FLAG) == 0) {
         owner_follow(argv[2]);
         exit_after_output(fork_data(argv[2]));
@@ -172,7 +168,7 @@ int main(int argc, char **argv)
     warn_of_variables();
     descriptors_raise(&settings);
     uv_loop_init(&loop);
-    if (watchdog_start(&watchdog, settings.id, settings.watchdog_ms) != 0) {
+    if (watchdog_start(&watchdog, worker_program(), settings.id, settings.watchdog_ms) != 0) {
         return start_failed(FLO_NOMEM, "cannot start the watchdog's process: too many processes or "
                                        "open files? --watchdog 0 turns it off");
     }

@@ -2,6 +2,7 @@
 
 noinst_LIBRARIES += workers/libworkers.a
 workers_libworkers_a_SOURCES = \
+    workers/watchdog.c workers/watchdog.h \
     workers/archiver/feed.c workers/archiver/feed.h workers/archiver/feed_impl.h workers/archiver/feed_line.c \
     workers/archiver/feed_look.c workers/archiver/probe.c workers/archiver/probe.h \
     workers/changes/differ.c workers/changes/differ.h workers/changes/event.c workers/changes/event.h \

@@ -1,4 +1,5 @@
-/* flotilla-worker: the processes in which the daemon has SQL run and pages parsed; see lib/worker/start.h. */
+/* flotilla-worker: the processes in which the daemon has SQL run and pages parsed, and its watchdog. See
+ * lib/worker/start.h. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,6 +9,7 @@
 #include "workers/changes/worker.h"
 #include "workers/kv/kv_table.h"
 #include "workers/sql/worker.h"
+#include "workers/watchdog.h"
 
 /* ext/flotilla.c */
 int sqlite3_flotilla_init(sqlite3 *db, char **error, const struct sqlite3_api_routines *api);
@@ -25,6 +27,9 @@ int main(int argc, char **argv)
     }
     if (strcmp(flag, CHANGES_WORKER_FLAG) == 0) {
         return changes_worker_main(argc, argv);
+    }
+    if (strcmp(flag, WATCHDOG_FLAG) == 0) {
+        return watchdog_main(argc, argv);
     }
     if (strcmp(flag, WORKER_CHECK_FLAG) != 0) {
         fputs(WORKER_PROGRAM " " VERSION_WITH_COMMIT " is started only by flotillad of the same version\n", stderr);

@@ -19,8 +19,6 @@
 
 #include <uv.h>
 
-#define WATCHDOG_FLAG "--watchdog-of"
-
 struct watchdog
 {
     int fd; /* -1: none; owned */
@@ -29,19 +27,12 @@ struct watchdog
 
 /* Start the process; before anything is opened that it must not inherit. It
  * watches from watchdog_begin on. limit_ms 0: none. FLO_OK, FLO_IO. */
-int watchdog_start(struct watchdog *w, unsigned node, unsigned limit_ms);
+int watchdog_start(struct watchdog *w, const char *program, unsigned node, unsigned limit_ms);
 
 /* The loop turns from now on. The timer does not keep it alive. */
 void watchdog_begin(struct watchdog *w, uv_loop_t *loop, unsigned limit_ms);
 
 /* The loop has ended: nobody is to be killed any more. */
 void watchdog_close(struct watchdog *w);
-
-/* The other process, started by the daemon as
- *
- *   flotilla-watchdog --watchdog-of PID NODE LIMIT-MS
- *
- * with the pipe as standard input; its exit code. */
-int watchdog_main(int argc, char **argv);
 
 #endif

@@ -58,7 +58,8 @@ static int run_check(char *said, size_t n)
     int ends[2], status = -1;
     pid_t child;
 
-    if (pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0) {
+    if (setenv(PATH_VARIABLE, path, 1) != 0 || setenv(WORKER_VERSION_VARIABLE, VERSION_WITH_COMMIT, 1) != 0 ||
+        pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0) {
         return -1;
     }
     signal(SIGCHLD, SIG_DFL); /* if it is ignored, the status is lost */
@@ -85,29 +86,27 @@ int worker_program_open(char *why, size_t n)
 {
     char file[PATH_MAX] = FLOTILLA_LIBEXECDIR "/" WORKER_PROGRAM, said[1024] = "";
     const char *inherited = getenv(PATH_VARIABLE), *problem = nullptr;
-    int status = 0;
+    struct stat st;
 
     snprintf(path, sizeof path, "%s", inherited != nullptr ? inherited : "");
-    if (access(path, X_OK) != 0) {
+    if (stat(path, &st) == 0 && S_ISREG(st.st_mode) && access(path, X_OK) == 0) {
+        snprintf(file, sizeof file, "the inherited " WORKER_PROGRAM);
+    } else {
         problem = open_beside(file);
     }
-    if (problem == nullptr) {
-        bool is_set = setenv(PATH_VARIABLE, path, 1) == 0 && setenv(WORKER_VERSION_VARIABLE, VERSION_WITH_COMMIT, 1) == 0;
-
-        status = is_set ? run_check(said, sizeof said) : -1;
-        problem = status == 0 ? nullptr : status < 0 ? strerror(errno) : said[0] != '\0' ? said : "it crashes or hangs";
-    }
-    if (problem == nullptr) {
-        return FLO_OK;
-    }
-    if (status < 0 && errno != EACCES && errno != ENOEXEC) {
-        snprintf(why, n, "cannot start %s: %s; too many processes or open files?", file, problem);
-        return FLO_NOMEM;
-    }
+    int status = problem == nullptr ? run_check(said, sizeof said) : 0;
     if (status > 0 && WEXITSTATUS(status) == WORKER_EXIT_LIBRARY) {
-        snprintf(why, n, "%s", problem);
-    } else {
+        snprintf(why, n, "%s", said);
+        return FLO_INVALID;
+    }
+    if (status < 0 ? errno != EACCES && errno != ENOEXEC : WTERMSIG(status) == SIGKILL) {
+        snprintf(why, n, "cannot start %s: %s; too little memory, or too many processes or open files?", file,
+                 status < 0 ? strerror(errno) : "it hung or was killed");
+        return FLO_IO;
+    }
+    problem = status == 0 ? problem : status < 0 ? strerror(errno) : said[0] != '\0' ? said : "it crashes";
+    if (problem != nullptr) {
         snprintf(why, n, "cannot use %s: %s; install that of flotillad " VERSION_WITH_COMMIT " there", file, problem);
     }
-    return FLO_INVALID;
+    return problem == nullptr ? FLO_OK : FLO_IO;
 }

@@ -1,6 +1,6 @@
 /* How the daemon starts a worker: workers/sql/worker.h, workers/changes/worker.h. */
-#ifndef FLOTILLA_SQL_START_H
-#define FLOTILLA_SQL_START_H
+#ifndef FLOTILLA_WORKER_START_H
+#define FLOTILLA_WORKER_START_H
 
 #include "lib/worker/query.h"
 
@@ -8,6 +8,10 @@
 #define WORKER_VERSION_VARIABLE "FLOTILLA_CHOSEN_VERSION" /* the daemon's */
 #define WORKER_CHECK_FLAG "--check"                       /* it exits with 0 if it could serve */
 #define WORKER_EXIT_LIBRARY 3                             /* the chosen SQLite is unfit */
+
+#define WATCHDOG_FLAG "--watchdog-of"
+#define WATCHDOG_NAME "flotilla-watchdog"
+#define WATCHDOG_LOOKS 10 /* without a word, and the daemon hangs */
 
 #define SQL_WORKER_FLAG "--kv-worker"
 #define SQL_WORKER_NAME "flotilla-kv"

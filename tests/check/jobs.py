@@ -123,7 +123,7 @@ JOBS = [
         [SANITIZED], [Tests("sanitize", "OTHER_QUICK_TESTS", "shared", 3 * CORES)]),
 
     Job("waits", "all", TIMED, "targets for times that the manual does not promise",
-        [PLAIN], [Command("TEST_BUILDDIR=$PWD/gcc src/bench/waits --rounds 1")]),
+        [PLAIN], [Command("TEST_BUILDDIR=$PWD/gcc src/tests/bench/waits --rounds 1")]),
     Job("sick-rest", "all", TIMED, "the other tests of sick disks and links",
         [PLAIN], [Tests("gcc", "LAB_TESTS", "release extra alone shared", 1)]),
     Job("extras", "all", SHARED, "browser, npm's clients, other shells, random faults",

@@ -22,12 +22,12 @@ def install():
 
 
 def upgrade(folder):
-    """Replaces the worker, as a package manager does, by one that says that it is of another version."""
+    """Replaces the worker by one that says that it is of another version. cp -f overwrites a file in place if it may."""
     version = subprocess.check_output([harness.DAEMON, "--version"]).split()[1]
     new = folder / "new"
     new.write_bytes(harness.WORKER.read_bytes().replace(version + b"\0", b"9" + version[1:] + b"\0"))
     new.chmod(0o755)
-    new.rename(folder / "flotilla-worker")
+    subprocess.run(["cp", "-f", new, folder / "flotilla-worker"], check=True)
 
 
 class TestRefusals(unittest.TestCase):
@@ -35,11 +35,11 @@ class TestRefusals(unittest.TestCase):
         self.folder = install()
         self.worker = self.folder / "flotilla-worker"
 
-    def assert_refuses(self, reason):
+    def assert_refuses(self, reason, code=2, env=None):
         data = self.folder / "data"
         done = subprocess.run([self.folder / "flotillad", "--dir", data, "--id", "1", "--members", "1=127.0.0.1:1"],
-                              text=True, capture_output=True, timeout=60, env=harness.child_environment())
-        self.assertEqual(done.returncode, 2, done.stderr)
+                              text=True, capture_output=True, timeout=60, env=harness.child_environment(env))
+        self.assertEqual(done.returncode, code, done.stderr)
         self.assertRegex(done.stderr, rf"\Aflotillad: cannot use \S*/flotilla-worker: {reason}.*; install .*\n\Z")
         self.assertFalse(data.exists())
 
@@ -50,6 +50,7 @@ class TestRefusals(unittest.TestCase):
     def test_with_that_of_another_version(self):
         upgrade(self.folder)
         self.assert_refuses(".* same version")
+        self.assert_refuses(".* same version", 75, {"NOTIFY_SOCKET": str(self.folder / "none")})  # systemd tries again
 
     def test_with_one_that_is_cut_off(self):
         os.truncate(self.worker, 10)
@@ -74,7 +75,7 @@ class TestUpgrade(harness.ClusterTest):
         node, folder = self.cluster[1], install()
         node.kill(signal.SIGTERM)
         node.argv[0] = str(folder / "flotillad")
-        node.start()
+        node.start(env={"FLOTILLA_WATCHDOG": "60s"})
         upgrade(folder)
         self.assertEqual(node.http("/_db/shop", "PUT")[0], 201)
         self.cluster.cli("sql", "shop", "CREATE TABLE t(x); INSERT INTO t VALUES('after')")

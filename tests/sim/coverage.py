@@ -30,11 +30,11 @@ def build(tree):
 def lines_of(tree, folder):
     """Maps (file, line) to whether it was reached."""
     reached = {}
-    notes = sorted((tree / folder).glob("*.gcno"))
+    notes = sorted((tree / folder).rglob("*.gcno"))
     gcov = subprocess.run(["gcov", "--json-format", "--stdout", *notes], cwd=tree, check=True, capture_output=True)
     for unit in gcov.stdout.splitlines():
         for file in json.loads(unit)["files"]:
-            if Path(file["file"]).match(f"{folder}/*.c"):
+            if file["file"].endswith(".c") and f"/{folder}/" in "/" + file["file"]:
                 for line in file["lines"]:
                     place = file["file"], line["line_number"]
                     reached[place] = reached.get(place, False) or line["count"] > 0

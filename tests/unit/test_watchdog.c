@@ -13,6 +13,7 @@
 #include <uv.h>
 
 #include "daemon/base/watchdog.h"
+#include "workers/watchdog.h"
 
 /* What a busy machine may take from a process at once is much less. */
 #define LIMIT_MS 1500
@@ -41,7 +42,7 @@ static void be_a_daemon(void (*hang)(void), unsigned limit_ms)
 
     signal(SIGPIPE, SIG_IGN);
     uv_loop_init(&loop);
-    if (watchdog_start(&w, 1, limit_ms) != 0) {
+    if (watchdog_start(&w, "/proc/self/exe", 1, limit_ms) != 0) {
         _exit(1);
     }
     usleep(2 * LIMIT_MS * 1000); /* starting takes as long as it takes */
