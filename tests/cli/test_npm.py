@@ -148,6 +148,17 @@ def has_node_sqlite():
 
 
 @unittest.skipUnless(shutil.which("npm"), "needs npm")
+class TestContents(unittest.TestCase):
+
+    def test_it_has_all_of_the_extension_and_what_that_includes(self):
+        with tarfile.open(tarball()) as packed:
+            files = {m.name.removeprefix("package/"): packed.extractfile(m).read().decode() for m in packed}
+        needed = {str(f.relative_to(clone())) for f in clone().glob("ext/**/*.c")}
+        needed.update(re.findall(r'^#include "(.*?)"', "\n".join(files.values()), re.M))
+        self.assertEqual(needed - files.keys(), set())
+
+
+@unittest.skipUnless(shutil.which("npm"), "needs npm")
 @suite.extra
 class TestInstall(unittest.TestCase):
     def assert_works(self, project):
