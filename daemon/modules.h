@@ -4,7 +4,8 @@
 
 #include "daemon/base/module.h"
 
-/* config is before history, so that a new leader archives by the current settings. */
+/* config is before history, so that a new leader archives by the current settings. The modules that connect
+ * several folders are in host*.c and hooks.c. */
 #define MODULES(M)                                                                                            \
     M(identity) M(host) M(db) M(standing) M(peers) M(health) M(guard) M(discovery) M(sockets) M(home)         \
     M(drops) M(folders) M(leader) M(pull) M(read_lease) M(programs) M(reach) M(prefer) M(client_links)        \

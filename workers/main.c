@@ -39,5 +39,5 @@ int main(int argc, char **argv)
         fprintf(stderr, "%s\n", why);
         return WORKER_EXIT_LIBRARY;
     }
-    return 0;
+    return WORKER_EXIT_FIT;
 }

@@ -20,7 +20,8 @@
  *   clients/   sessions of the extension; draining
  *   http/      HTTP
  *
- * The files in daemon/ itself start and connect these (modules.h, hooks.c).
+ * The files in daemon/ itself start and connect these (modules.h, host*.c, hooks.c), apply Raft's
+ * entries (fsm.c), and work on a stopped node's directory (recover*.c, fork.c, leave.c).
  *
  * A part includes the headers of earlier folders. The later ones are opaque
  * pointers here, and are called through node_hooks.

@@ -35,7 +35,7 @@ static const char *open_beside(char file[PATH_MAX])
     static const char *const folders[] = {".", "../libexec/flotilla", "../workers", nullptr};
     struct stat own, its;
 
-    (void)sibling_find(WORKER_PROGRAM, folders, X_OK, file); /* if not found, the installed path stays */
+    (void)sibling_find(WORKER_PROGRAM, folders, F_OK, file); /* if not found, the installed path stays */
     int opened = open(file, O_PATH | O_CLOEXEC);
     if (opened < 0) {
         return strerror(errno);
@@ -95,6 +95,9 @@ int worker_program_open(char *why, size_t n)
         problem = open_beside(file);
     }
     int status = problem == nullptr ? run_check(said, sizeof said) : 0;
+    if (status > 0 && WEXITSTATUS(status) == WORKER_EXIT_FIT) {
+        return FLO_OK;
+    }
     if (status > 0 && WEXITSTATUS(status) == WORKER_EXIT_LIBRARY) {
         snprintf(why, n, "%s", said);
         return FLO_INVALID;
@@ -104,9 +107,10 @@ int worker_program_open(char *why, size_t n)
                  status < 0 ? strerror(errno) : "it hung or was killed");
         return FLO_IO;
     }
-    problem = status == 0 ? problem : status < 0 ? strerror(errno) : said[0] != '\0' ? said : "it crashes";
-    if (problem != nullptr) {
-        snprintf(why, n, "cannot use %s: %s; install that of flotillad " VERSION_WITH_COMMIT " there", file, problem);
+    if (problem == nullptr) {
+        problem = status < 0 ? strerror(errno) : said[0] != '\0' ? said : "it ends without an answer";
     }
-    return problem == nullptr ? FLO_OK : FLO_IO;
+    snprintf(why, n, "cannot use %s: %s; put the " WORKER_PROGRAM " of version " VERSION_WITH_COMMIT " there, or beside "
+             "flotillad", file, problem);
+    return FLO_IO;
 }

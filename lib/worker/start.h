@@ -6,8 +6,9 @@
 
 #define WORKER_PROGRAM "flotilla-worker"
 #define WORKER_VERSION_VARIABLE "FLOTILLA_CHOSEN_VERSION" /* the daemon's */
-#define WORKER_CHECK_FLAG "--check"                       /* it exits with 0 if it could serve */
-#define WORKER_EXIT_LIBRARY 3                             /* the chosen SQLite is unfit */
+#define WORKER_CHECK_FLAG "--check"
+#define WORKER_EXIT_FIT 40     /* the check's answer if it could serve; any program exits with 0 */
+#define WORKER_EXIT_LIBRARY 41 /* the chosen SQLite is unfit */
 
 #define WATCHDOG_FLAG "--watchdog-of"
 #define WATCHDOG_NAME "flotilla-watchdog"

@@ -40,7 +40,7 @@ class TestRefusals(unittest.TestCase):
         done = subprocess.run([self.folder / "flotillad", "--dir", data, "--id", "1", "--members", "1=127.0.0.1:1"],
                               text=True, capture_output=True, timeout=60, env=harness.child_environment(env))
         self.assertEqual(done.returncode, code, done.stderr)
-        self.assertRegex(done.stderr, rf"\Aflotillad: cannot use \S*/flotilla-worker: {reason}.*; install .*\n\Z")
+        self.assertRegex(done.stderr, rf"\Aflotillad: cannot use \S*/flotilla-worker: {reason}.*; put .*\n\Z")
         self.assertFalse(data.exists())
 
     def test_without_it(self):
@@ -55,6 +55,14 @@ class TestRefusals(unittest.TestCase):
     def test_with_one_that_is_cut_off(self):
         os.truncate(self.worker, 10)
         self.assert_refuses("Exec format error")
+
+    def test_with_one_that_is_not_executable(self):
+        self.worker.chmod(0o644)
+        self.assert_refuses("Permission denied")
+
+    def test_with_another_program(self):
+        shutil.copy(shutil.which("true"), self.worker)
+        self.assert_refuses("it ends without an answer")
 
     @unittest.skipUnless(os.geteuid() == 0, "other users take root")
     def test_with_one_that_another_user_has_planted(self):
