@@ -5,6 +5,7 @@
 #include "workers/sql/limits.h"
 
 #include <assert.h>
+#include <stdlib.h>
 #include <jansson.h>
 #include <stddef.h>
 
@@ -18,7 +19,8 @@ static bool json_refused, temp_refused;
 
 /* ---- Temporary files ----------------------------------------------------- */
 
-/* Lies behind the default VFS's file, whose pMethods point at it. */
+/* The default VFS's file points at it with pMethods. It is not behind that file, because the extension finds SQLite's
+ * pager only beside a file of the usual size. */
 struct temp_file
 {
     sqlite3_io_methods methods;
@@ -28,16 +30,9 @@ struct temp_file
 
 static sqlite3_vfs vfs, *real_vfs;
 
-static size_t temp_offset(void)
-{
-    size_t align = alignof(struct temp_file);
-
-    return ((size_t)real_vfs->szOsFile + align - 1) / align * align;
-}
-
 static struct temp_file *temp_of(sqlite3_file *f)
 {
-    return (struct temp_file *)((char *)f + temp_offset());
+    return (struct temp_file *)f->pMethods;
 }
 
 static void resize(struct temp_file *t, sqlite3_int64 bytes)
@@ -78,16 +73,22 @@ static int temp_close(sqlite3_file *f)
     struct temp_file *t = temp_of(f);
 
     resize(t, 0);
-    return t->real->xClose(f);
+    f->pMethods = t->real;
+    free(t);
+    return f->pMethods->xClose(f);
 }
 
 static int open_file(sqlite3_vfs *v, const char *path, sqlite3_file *f, int flags, int *out_flags)
 {
-    struct temp_file *t = temp_of(f);
     int rc = real_vfs->xOpen(real_vfs, path, f, flags, out_flags);
 
     (void)v;
     if (rc == SQLITE_OK && (flags & SQLITE_OPEN_DELETEONCLOSE) != 0 && limits.temp_mib != 0) {
+        struct temp_file *t = malloc(sizeof *t);
+
+        if (t == NULL) {
+            return SQLITE_NOMEM; /* SQLite closes the file */
+        }
         *t = (struct temp_file){.methods = *f->pMethods, .real = f->pMethods};
         t->methods.iVersion = 1; /* a file that can be mapped is extended without xWrite */
         t->methods.xWrite = temp_write;
@@ -107,7 +108,6 @@ static void register_vfs(void)
     assert(real_vfs != NULL);
     vfs = *real_vfs;
     vfs.zName = VFS_NAME;
-    vfs.szOsFile = (int)(temp_offset() + sizeof(struct temp_file));
     vfs.xOpen = open_file;
     sqlite3_vfs_register(&vfs, 0);
     page_source_set_temp_vfs(VFS_NAME);
