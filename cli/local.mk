@@ -40,7 +40,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) $(undo_sources) \
     cli/sql/connection.c cli/sql/csv.c cli/sql/csv.h cli/sql/dump.c cli/sql/file.c cli/sql/history.c cli/sql/import.c \
     cli/sql/input.c cli/sql/line.c cli/sql/load.c cli/sql/output.c cli/sql/prompt.c cli/sql/schema.c \
     cli/sql/sheet.c cli/sql/sheet.h cli/sql/split.c cli/sql/split.h cli/sql/sql.h cli/sql/table.c cli/sql/text.c \
-    cli/status/cmd_status.c cli/status/cmd_sync_status.c cli/status/screen.c cli/status/screen.h \
+    cli/status/cmd_status.c cli/status/cmd_sync_status.c cli/status/cmd_top.c cli/status/screen.c cli/status/screen.h \
     cli/status/cmd_watch.c \
     cli/status/large_text.c cli/status/large_text.h cli/status/sickness.c cli/status/sickness.h \
     cli/status/snapshot.c cli/status/snapshot.h cli/status/status_local_files.c cli/status/status_local_files.h \

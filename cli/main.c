@@ -41,6 +41,7 @@ static const struct cli_command commands[] = {
     {"verify", "check that all replicas are identical, or a test's history",
      cmd_verify},
     {"watch", "the cluster live: roles, lag, throughput, events", cmd_watch},
+    {"top", "why writes are slow: who has the lock, and who waits", cmd_top},
     {"member", "list, add, remove or replace the cluster's members",
      cmd_member},
     {"transfer", "let another node lead", cmd_transfer},

@@ -14,7 +14,7 @@
     M(sessions) M(http) M(relay) M(revocation) M(registry) M(removal) M(tokens) M(vouch) M(whereabouts)       \
     M(encryption) M(transport) M(leases) M(parcels) M(resync) M(gate) M(lack_file) M(log_tail) M(backup)      \
     M(config) M(consumers) M(history) M(upkeep) M(scrub) M(db_sleep) M(schema_check) M(new_files)             \
-    M(db_facts) M(node_status) M(view) M(drain) M(samples) M(sql) M(raft)
+    M(db_facts) M(node_status) M(view) M(drain) M(samples) M(top) M(sql) M(raft)
 
 #define M(name) extern const struct module name##_module;
 MODULES(M)

@@ -14,13 +14,13 @@
 #include "lib/wire/changes_ask.h"
 #include "lib/base/error.h"
 
-/* The fields of a line (lib/wire/changes_ask.h), and then the arguments. */
-enum column { TXID, FIRST_TXID, TIME, OP, TABLE_NAME, ROW_ID, KEY, BEFORE, AFTER, FROM_TXID, TO_TXID };
-#define N_FIELDS (AFTER + 1)
+/* The fields of a line (lib/wire/changes_ask.h), and the arguments. */
+enum column { TXID, FIRST_TXID, TIME, OP, TABLE_NAME, ROW_ID, KEY, BEFORE, AFTER, FROM_TXID, TO_TXID, BY, LABEL };
 
 static const char declaration[] =
     "CREATE TABLE x(txid INTEGER, first_txid INTEGER, time TEXT, op TEXT, table_name TEXT, "
-    "row_id INTEGER, key TEXT, before TEXT, after TEXT, from_txid HIDDEN, to_txid HIDDEN)";
+    "row_id INTEGER, key TEXT, before TEXT, after TEXT, from_txid HIDDEN, to_txid HIDDEN, \"by\" TEXT HIDDEN, "
+    "label TEXT HIDDEN)";
 
 /* The columns whose values a scan can be given, in this order. A plan has a bit for each column. */
 static const enum column inputs[] = {FROM_TXID, TO_TXID, TABLE_NAME};
@@ -41,7 +41,7 @@ struct scan
     wire_str table;       /* "" for all */
     struct wire_blob unread;
     struct buf line;
-    char *fields[N_FIELDS]; /* in line */
+    char *fields[LABEL + 1]; /* in line */
 };
 
 /* ---- Reading ------------------------------------------------------------------------------- */
@@ -114,12 +114,14 @@ static bool split_line(struct scan *s)
         return false;
     }
     rest[s->line.len - 1] = '\0';
-    for (int i = 0; i < N_FIELDS; i++) {
+    for (int i = 0; i <= AFTER; i++) {
         s->fields[i] = strsep(&rest, "\t");
         if (s->fields[i] == NULL) {
             return false;
         }
     }
+    s->fields[BY] = strsep(&rest, "\t");
+    s->fields[LABEL] = rest;
     name = s->fields[TABLE_NAME];
     n = strlen(name);
     if (sodium_hex2bin((uint8_t *)name, n / 2, name, n, NULL, NULL, NULL) != 0) {
@@ -252,9 +254,9 @@ static int scan_column(sqlite3_vtab_cursor *cursor, sqlite3_context *ctx, int co
 {
     const struct scan *s = (const struct scan *)cursor;
 
-    if (column >= N_FIELDS) {
+    if (column == FROM_TXID || column == TO_TXID) {
         sqlite3_result_int64(ctx, (sqlite3_int64)(column == FROM_TXID ? s->from_txid : s->to_txid));
-    } else if (s->fields[column][0] == '\0' && column != TABLE_NAME) {
+    } else if (s->fields[column] == NULL || (s->fields[column][0] == '\0' && column != TABLE_NAME)) {
         return SQLITE_OK; /* NULL */
     } else if (column == TXID || column == FIRST_TXID || column == ROW_ID) {
         sqlite3_result_int64(ctx, strtoll(s->fields[column], NULL, 10));

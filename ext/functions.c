@@ -685,6 +685,7 @@ int functions_register(sqlite3 *db)
         {"flotilla_sync", 1, 0, sync_function},
         {"flotilla_committed", 1, 0, committed_function},
         {"flotilla_resync", 1, SQLITE_DIRECTONLY, resync_function},
+        {"flotilla_label", 1, SQLITE_DIRECTONLY, note_label_function},
         {"flotilla_drop", 1, SQLITE_DIRECTONLY, drop_function},
         {"flotilla_at", 1, SQLITE_DIRECTONLY, at_function},
         {"flotilla_at", 2, SQLITE_DIRECTONLY, at_function},

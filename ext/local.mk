@@ -11,7 +11,7 @@ extension_sources = \
     ext/index.c ext/index.h ext/internal.h ext/join.c ext/options.c ext/page_check.c ext/page_check.h ext/registry.c \
     ext/replicated.c ext/vfs.c ext/vtab.c ext/walfile.c \
     ext/commit/appends.c ext/commit/careful.c ext/commit/commit.c ext/commit/group_commit.c \
-    ext/commit/joint.c ext/commit/joint.h ext/commit/last_commit.c ext/commit/rerun.c \
+    ext/commit/joint.c ext/commit/joint.h ext/commit/last_commit.c ext/commit/note.c ext/commit/rerun.c \
     ext/commit/transaction.c ext/commit/transaction.h ext/commit/updates.c \
     ext/create/create.c ext/create/create_adopt.c ext/create/create_lock.c ext/create/create_pages.c \
     ext/create/create_wal.c \

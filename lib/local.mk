@@ -14,6 +14,7 @@ core_sources = \
     lib/base/name_list.c lib/base/name_list.h lib/base/perms.c lib/base/perms.h \
     lib/base/plain_text.c lib/base/plain_text.h lib/base/position.c lib/base/position.h lib/base/position_avx2.c \
     lib/base/position_impl.h lib/base/process_state.c lib/base/process_state.h lib/base/sigbus.c lib/base/sigbus.h \
+    lib/base/sql_shape.c lib/base/sql_shape.h \
     lib/base/sql_token.c lib/base/sql_token.h lib/base/statx.h lib/base/this_process.c lib/base/this_process.h \
     lib/base/tripwire.c lib/base/tripwire.h lib/base/units.c lib/base/units.h \
     lib/base/write_throttle.c lib/base/write_throttle.h \
@@ -21,6 +22,7 @@ core_sources = \
     lib/directory/local_files.c lib/directory/local_files.h lib/directory/newfile.c lib/directory/newfile.h \
     lib/directory/nodefile.c lib/directory/nodefile.h lib/directory/read_page.c lib/directory/read_page.h \
     lib/directory/reserve_mode.c lib/directory/reserve_mode.h \
+    lib/format/author.c lib/format/author.h \
     lib/format/cells.c lib/format/cells.h lib/format/commit_id.h lib/format/entry.c lib/format/entry.h \
     lib/format/entry_impl.h lib/format/parcel.c lib/format/parcel.h lib/format/permit.c lib/format/permit.h \
     lib/format/posfile.c lib/format/posfile.h lib/format/program.c lib/format/program.h \
@@ -28,6 +30,7 @@ core_sources = \
     lib/format/txn_builder.c lib/format/txn_builder.h lib/format/wal.c lib/format/wal.h \
     lib/format/wal_chain.c lib/format/wal_chain.h \
     lib/replica/commit_rules.c lib/replica/commit_rules.h lib/replica/fence.c lib/replica/fence.h \
+    lib/replica/notes.c lib/replica/notes.h \
     lib/replica/forecast.c lib/replica/forecast.h lib/replica/replica.c lib/replica/replica.h \
     lib/replica/replica_access.c lib/replica/replica_append.c lib/replica/replica_apply.c \
     lib/replica/replica_attach.c lib/replica/replica_checkpoint.c lib/replica/replica_client.c \

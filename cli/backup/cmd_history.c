@@ -347,7 +347,7 @@ static void show_stretches(json_t *answers)
 static void show_transactions(json_t *answer)
 {
     static const char *const headers[] = {"TRANSACTION", "AT", "ON NODE", "PAGES WRITTEN",
-                                          "PAGES AFTER"};
+                                          "PAGES AFTER", "BY", "LABEL"};
     json_t *list = json_at(answer, "transactions");
     char time[MOMENT_TIME_BYTES];
     struct table t;
@@ -369,6 +369,8 @@ static void show_transactions(json_t *answer)
             table_cell(&t, COLOUR_NONE, "many (%lld MiB)", json_number(c, "record_bytes", 0) >> 20);
         }
         table_cell(&t, COLOUR_NONE, "%lld", json_number(c, "pages", 0));
+        table_cell(&t, COLOUR_NONE, "%s", json_text(c, "by", ""));
+        table_cell(&t, COLOUR_NONE, "%s", json_text(c, "label", ""));
     }
     if (json_array_size(list) > 0) {
         putchar('\n');

@@ -43,6 +43,7 @@ int cmd_sync_status(int argc, char **argv);
 int cmd_resync(int argc, char **argv);
 int cmd_verify(int argc, char **argv);
 int cmd_watch(int argc, char **argv);
+int cmd_top(int argc, char **argv);
 int cmd_member(int argc, char **argv);
 int cmd_transfer(int argc, char **argv);
 int cmd_drain(int argc, char **argv);

@@ -40,9 +40,11 @@ static void print_rows(const struct printer *p, json_t *event)
     size_t i;
 
     if (p->place != IN_TRANSACTION && json_array_size(changes) > 0) {
-        char *txids = format_txids(event), *time = format_event_time(event);
+        char *txids = format_txids(event), *time = format_event_time(event), *author = format_author(event);
 
-        say(stdout, "%s  %s UTC%s\n", txids, time, json_flag(event, "snapshot") ? "  snapshot" : "");
+        say(stdout, "%s  %s UTC%s%s%s\n", txids, time, json_flag(event, "snapshot") ? "  snapshot" : "",
+            author[0] != '\0' ? "  " : "", author);
+        free(author);
         free(txids);
         free(time);
     }

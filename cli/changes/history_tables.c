@@ -185,7 +185,7 @@ static int search(struct search *s, bool forwards, unsigned wanted)
 
 static void show_found(const struct search *s, const struct args *a, uint64_t marked)
 {
-    static const char *const headers[] = {"TRANSACTION", "AT (UTC)", "CHANGES"};
+    static const char *const headers[] = {"TRANSACTION", "AT (UTC)", "CHANGES", "BY"};
     char *db = shell_word(a->words[0]), *where = args_where(a);
     struct table t;
     json_t *event;
@@ -194,12 +194,14 @@ static void show_found(const struct search *s, const struct args *a, uint64_t ma
     table_init(&t, sizeof headers / sizeof *headers, headers);
     json_array_foreach(s->found, i, event) {
         char *txids = format_txids(event), *time = format_event_time(event);
-        char *summary = format_summary(json_at(event, "tables"));
+        char *summary = format_summary(json_at(event, "tables")), *author = format_author(event);
         bool is_it = txid_at(event, "txid") == marked;
 
         table_cell(&t, is_it ? COLOUR_GOOD : COLOUR_NONE, "%s%s", txids, is_it ? " <" : "");
         table_cell(&t, COLOUR_NONE, "%s", time);
         table_cell(&t, COLOUR_NONE, "%s", summary);
+        table_cell(&t, COLOUR_NONE, "%s", author);
+        free(author);
         free(txids);
         free(time);
         free(summary);

@@ -122,6 +122,13 @@ char *format_txids(json_t *event)
     return format("%s%s%s", first, first[0] != '\0' ? "-" : "", json_text(event, "txid", "?"));
 }
 
+char *format_author(json_t *event)
+{
+    const char *label = json_text(event, "label", "");
+
+    return format(label[0] != '\0' ? "%s [%s]" : "%s%s", json_text(event, "by", ""), label);
+}
+
 char *format_event_time(json_t *event)
 {
     enum { DATE = sizeof "2026-12-22" - 1 };

@@ -17,6 +17,9 @@ char *format_txids(json_t *event);
 /* "09:41:07" in UTC, after the date unless that is today's; malloc'd. */
 char *format_event_time(json_t *event);
 
+/* "node 2, python3, pid 812 [label]", or "" if the transaction names no author; malloc'd. */
+char *format_author(json_t *event);
+
 /* "note: 3 created, 8,214 deleted; tag: 1 updated", of a summary's tables; malloc'd. */
 char *format_summary(json_t *tables);
 

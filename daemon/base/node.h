@@ -201,6 +201,7 @@ struct node
     struct lack lack;     /* as the members were last told */
     uint64_t lacks_since; /* node_clock() */
     struct parcels *parcels;
+    struct top *top;
     uint64_t history_awaited_until; /* uv_now(); so long a manifest waits for the history to be synced */
     bool holds_parcels; /* none is deleted: the history is about to link one */
     struct history *history;

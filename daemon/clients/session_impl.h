@@ -52,6 +52,7 @@ struct session
 
     enum op_state op;
     uint64_t op_request, op_deadline, op_txid, op_index, op_term;
+    int64_t op_since_us; /* SEEN */
     bool op_creates; /* OPEN: if there is neither such a database nor a file */
     bool op_reads, op_is_fresh; /* READ or READ_FRESH; the latter */
     char op_db[DB_NAME_MAX + 1];

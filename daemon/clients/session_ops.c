@@ -11,6 +11,7 @@
 #include "lib/directory/db_place.h"
 #include "lib/base/error.h"
 #include "lib/replica/replica.h"
+#include "daemon/base/tally.h"
 #include "daemon/clients/drain.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/db_facts.h"
@@ -29,6 +30,16 @@
 
 /* ---- Operations that wait ------------------------------------------------------------ */
 
+static void count_wait_for_readers(const struct session *s)
+{
+    struct db_row *row = catalog_find(s->owner->node->catalog, s->op_db);
+    int64_t now = uptime_us();
+
+    if (row != NULL && row->tally != NULL) {
+        tally_add(&row->tally, now, &(struct times){.us[STEP_READERS] = (uint64_t)(now - s->op_since_us)});
+    }
+}
+
 static void op_end(struct session *s, int rc, uint64_t txid, const char *text)
 {
     /* The first write to a new database. Its name is left out: /status does not show it either.
@@ -40,6 +51,9 @@ static void op_end(struct session *s, int rc, uint64_t txid, const char *text)
     if (s->op_is_fresh && rc == FLO_OK) {
         read_lease_open(s->owner->node->read_lease, s->op_db);
         read_lease_step(s->owner->node->read_lease); /* so that the client's next read finds it open */
+    }
+    if (s->op == OP_SEEN) {
+        count_wait_for_readers(s);
     }
     uv_timer_stop(&s->timer);
     s->op = OP_NONE;
@@ -629,6 +643,7 @@ void session_seen(struct session *s, const struct wire_msg *m)
 {
     if (op_start(s, m, m->seen.db, WIRE_SEEN_MS) == FLO_OK) {
         s->op_txid = m->seen.txid;
+        s->op_since_us = uptime_us();
         s->op = OP_SEEN;
         check_seen(s);
     }

@@ -184,6 +184,7 @@ void catalog_remove(struct catalog *c, struct db_row *row)
     name_list_remove(&c->rows, row);
     replica_guard_release(&row->guard);
     outcomes_close(&row->outcomes);
+    free(row->tally);
     free(row);
 }
 

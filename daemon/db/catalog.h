@@ -71,6 +71,7 @@ struct db_row
     struct scrub_db scrub;
 
     struct schema_state schema;
+    struct tally *tally; /* owned; NULL until a client of this node writes */
     uint64_t shadows; /* see catalog_cast_shadow */
     bool is_purging; /* a purge is replacing its history by a new copy, which a drop would prevent */
     uint64_t perms_file, perms_value; /* db_perms.c: hashes, as of the last comparison */

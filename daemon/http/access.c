@@ -249,6 +249,17 @@ struct source access_caller(const struct http_request *req, const struct caller 
     return source_of_name(text);
 }
 
+void access_name_caller(const struct http_request *req, const struct caller *caller, wire_str out)
+{
+    if (req->shown == ACCESS_OK) {
+        snprintf(out, sizeof(wire_str), "token %s", req->token.name);
+    } else if (caller != NULL && caller->known) {
+        snprintf(out, sizeof(wire_str), "HTTP, uid %u", (unsigned)caller->user.id);
+    } else {
+        snprintf(out, sizeof(wire_str), "HTTP");
+    }
+}
+
 static struct rights rights_by_token(const struct http_request *req, const char *database)
 {
     if (req->shown != ACCESS_OK) {

@@ -38,6 +38,9 @@ enum access http_access(struct http_request *req, const struct caller *caller, e
 /* Whose share an allowed request counts against. Tokens of one name for the same databases are one caller. */
 struct source access_caller(const struct http_request *req, const struct caller *caller);
 
+/* The caller in the history and in `flotilla top`. */
+void access_name_caller(const struct http_request *req, const struct caller *caller, wire_str out);
+
 /* A token may be revoked while the body of its request arrives. */
 bool access_was_revoked(const struct http_request *req);
 

@@ -234,6 +234,7 @@ static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
             return MHD_NO;
         }
         req->kv->claim = req->claim;
+        access_name_caller(req, caller, req->kv->request.caller);
         req->kv->may_write = req->role >= ROLE_WRITE;
         req->kv->request.is_confined = scope_is_limited(&req->token.scope);
     }
@@ -246,6 +247,16 @@ bool http_is_still_allowed(struct http_request *req)
 
     access_identify(req);
     return http_judge(req, conn != NULL ? &conn->caller : NULL, "") == ACCESS_OK;
+}
+
+bool http_has_role(struct http_request *req, enum role role, const char *database)
+{
+    const struct conn *conn = conn_of(req->c);
+    enum role own = req->role;
+    bool has = http_access(req, conn != NULL ? &conn->caller : NULL, role, database) == ACCESS_OK;
+
+    req->role = own;
+    return has;
 }
 
 /* What does not fit is thrown away; the end of the request tells. */

@@ -22,6 +22,8 @@ static const struct rule
     {"/_db/*/pages", NULL, {"at="}},
     {"/_db/*/history", NULL, {"at=", "count=", "level="}},
     {"/_db/*/changes", NULL, {"from=", "to=", "table=*", "snapshot", "summary"}},
+    {"/_db/*/top", NULL, {NULL}},
+    {"/top", NULL, {NULL}},
     {"/_db/*/sql", NULL, {"at", "level", "timeout", "stream"}},
     {"/_db/*/v2/pipeline", NULL, {"level", "timeout", "stream"}},
     {"/_db/*/v3/pipeline", NULL, {"level", "timeout", "stream"}},

@@ -467,6 +467,7 @@ static const struct route routes[] = {
     {"/history", SHOW, ROLE_MONITOR, get_history, NULL},
     {"/events", SHOW, ROLE_MONITOR, get_events, NULL},
     {"/databases", SHOW, ROLE_MONITOR, NULL, http_browse},
+    {"/top", SHOW, ROLE_READ, NULL, http_top},
     {"/metrics", SHOW, ROLE_MONITOR, get_metrics, NULL},
     {"/_raft/health", SHOW, ROLE_MONITOR, get_health, NULL},
     {"/_raft/sync-status", SHOW, ROLE_MONITOR, get_sync_status, NULL},
@@ -493,6 +494,7 @@ static const struct route routes[] = {
     {"/_db/*/backup", SHOW, ROLE_READ, NULL, get_backup},
     {"/_db/*/pages", SHOW, ROLE_READ, NULL, get_pages},
     {"/_db/*/history", SHOW, ROLE_READ, NULL, http_history},
+    {"/_db/*/top", SHOW, ROLE_READ, NULL, http_top},
     {"/_db/*/changes", "GET", ROLE_READ, NULL, http_changes},
     {"/_db/*/sql", "POST", ROLE_READ, NULL, http_sql}, /* and write, for those who may */
     {"/_db/*/v2/pipeline", "POST", ROLE_READ, NULL, http_sql}, /* these three, too */
@@ -586,7 +588,8 @@ static const char *subject_of(const struct http_request *req)
     if (req->route->serve == key_value) {
         return req->node->settings.kv;
     }
-    return req->route->serve == http_list ? NULL : req->path.name;
+    return req->route->serve == http_list || (req->route->serve == http_top && req->path.name[0] == '\0') ? NULL
+                                                                                                          : req->path.name;
 }
 
 const char *http_database_of(const struct http_request *req)

@@ -216,6 +216,9 @@ bool http_moment(struct http_request *req, const char *name, const char *at, uns
 /* http_changes.c: GET /_db/NAME/changes */
 enum MHD_Result http_changes(struct http_request *req, const char *path, const char *name, const char *method);
 
+/* http_top.c: GET /top and /_db/NAME/top */
+enum MHD_Result http_top(struct http_request *req, const char *path, const char *name, const char *method);
+
 /* http_page.c: / and /page/… */
 enum MHD_Result http_page(struct http_request *req, const char *path, const char *name,
                           const char *method);
@@ -297,6 +300,9 @@ void http_wake(void *data);
 
 /* http.c: judge a long request again. Its token may have expired, or a file's mode may have changed. */
 bool http_is_still_allowed(struct http_request *req);
+
+/* http.c: has the caller this role for that database, too? */
+bool http_has_role(struct http_request *req, enum role role, const char *database);
 
 /* http.c: the client took something: its deadline starts anew. */
 void http_progress(struct http_request *req);

@@ -1,6 +1,7 @@
 /* The node that has the stream of a relayed request; see relay.h. */
 #include "daemon/http/relay.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -100,7 +101,7 @@ static struct relayed *begin(struct node *n, uint32_t from, const struct wire_ms
     struct relayed *r;
     struct sql_job *job;
 
-    if ((m->relay.step > WIRE_RELAY_RUN && m->relay.step != WIRE_RELAY_REACH) || role < ROLE_READ || role > ROLE_ADMIN ||
+    if ((m->relay.step > WIRE_RELAY_RUN && m->relay.step != WIRE_RELAY_CALLER) || role < ROLE_READ || role > ROLE_ADMIN ||
         n->sql[role] == NULL || m->relay.route > SQL_CURSOR - SQL_QUERY || m->relay.timeout_ms == 0 ||
         !db_name_valid(m->relay.db) || !(is_forwarded ? role >= ROLE_WRITE : sql_baton_is_kept(m->relay.baton))) {
         return NULL;
@@ -159,8 +160,10 @@ static void relay_message(struct node *n, uint32_t from, const struct wire_msg *
         r = r->next;
     }
     r = r != NULL ? r : begin(n, from, m);
-    if (r != NULL && m->relay.step == WIRE_RELAY_REACH && m->relay.piece.len == sizeof(uint64_t)) {
+    if (r != NULL && m->relay.step == WIRE_RELAY_CALLER && m->relay.piece.len >= sizeof(uint64_t)) {
         r->job->history_from = load_u64(m->relay.piece.data);
+        snprintf(r->job->request.caller, sizeof(wire_str), "%.*s", (int)(m->relay.piece.len - sizeof(uint64_t)),
+                 (const char *)m->relay.piece.data + sizeof(uint64_t));
         return;
     }
     if (r != NULL && m->relay.step <= WIRE_RELAY_RUN && !r->job->submitted) {

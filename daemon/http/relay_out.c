@@ -94,6 +94,23 @@ static bool expects_link(const struct relay_out *r)
            (peer != NULL && peer->version == 0 && uv_now(n->loop) - n->started_at < STARTING_MS);
 }
 
+/* If it is lost, so is the link. */
+static void send_caller(const struct relay_out *r, struct wire_msg m)
+{
+    const struct sql_job *job = r->req->kv;
+    const struct peer *peer = peers_find(r->req->node->peers, r->to);
+    uint8_t bytes[sizeof(uint64_t) + sizeof(wire_str)];
+    size_t n = strlen(job->request.caller);
+
+    store_u64(bytes, job->history_from);
+    memcpy(bytes + sizeof(uint64_t), job->request.caller, n);
+    m.relay.step = WIRE_RELAY_CALLER;
+    m.relay.piece = (struct wire_blob){bytes, (uint32_t)(sizeof(uint64_t) + n)};
+    if (job->history_from != 0 || (peer != NULL && peer->version >= WIRE_JOINT_VERSION)) {
+        peers_send(r->req->node->peers, r->to, &m);
+    }
+}
+
 static void send_next(struct relay_out *r)
 {
     const struct sql_job *job = r->req->kv;
@@ -107,13 +124,8 @@ static void send_next(struct relay_out *r)
     m.relay.timeout_ms = job->timeout_ms;
     memcpy(m.relay.db, job->request.id, sizeof m.relay.db);
     memcpy(m.relay.baton, job->request.baton, sizeof m.relay.baton);
-    if (r->sent == 0 && !r->may_run && job->history_from != 0) {
-        uint8_t index[sizeof(uint64_t)];
-
-        store_u64(index, job->history_from);
-        m.relay.step = WIRE_RELAY_REACH;
-        m.relay.piece = (struct wire_blob){index, sizeof index};
-        peers_send(r->req->node->peers, r->to, &m); /* if it is lost, so is the link */
+    if (r->sent == 0 && !r->may_run) {
+        send_caller(r, m);
     }
     m.relay.step = r->may_run ? WIRE_RELAY_FETCH : n == left ? WIRE_RELAY_RUN : WIRE_RELAY_PIECE;
     m.relay.piece = (struct wire_blob){job->body.data + r->sent, (uint32_t)n};

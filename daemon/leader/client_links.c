@@ -17,6 +17,7 @@
 
 #include "lib/format/entry.h"
 #include "lib/base/error.h"
+#include "lib/format/author.h"
 #include "lib/wire/secure.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/descriptors.h"
@@ -197,6 +198,21 @@ static void note_refused_write(const struct guest_link *l, const struct wire_msg
     }
 }
 
+/* The last release's extension takes a record with an author for damaged. */
+static int deliver_unsigned(struct guest_link *l, struct wire_msg m)
+{
+    uint8_t *record = malloc(m.entry.record.len);
+    int rc = FLO_NOMEM;
+
+    if (record != NULL) {
+        memcpy(record, m.entry.record.data, m.entry.record.len);
+        m.entry.record = (struct wire_blob){record, author_remove(record)};
+        rc = deliver(l, &m);
+    }
+    free(record);
+    return rc;
+}
+
 int client_links_send(struct client_links *g, uint32_t number, const struct wire_msg *m)
 {
     struct guest_link *l = find(g, number);
@@ -215,7 +231,7 @@ int client_links_send(struct client_links *g, uint32_t number, const struct wire
     if (m->type == MSG_PEER_GRANT && l->link.version >= WIRE_JOINT_VERSION && voters_read_joint(g->node)) {
         (void)link_send(&l->link, &(struct wire_msg){.type = MSG_ALL_JOIN}); /* if it fails, so does the grant */
     }
-    return deliver(l, m);
+    return m->type == MSG_ENTRY && l->link.version < WIRE_JOINT_VERSION ? deliver_unsigned(l, *m) : deliver(l, m);
 }
 
 static void send_result(struct guest_link *l, uint64_t request, int rc,

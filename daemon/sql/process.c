@@ -233,3 +233,10 @@ uint64_t sql_history_from(const struct sql_service *service, uint32_t pid)
     }
     return seat->job != nullptr ? seat->job->history_from : UINT64_MAX; /* an orphan may still write what it reads */
 }
+
+const char *sql_caller(const struct sql_service *service, uint32_t pid)
+{
+    const struct sql_seat *seat = seat_of(service, pid);
+
+    return seat != nullptr && seat->job != nullptr ? seat->job->request.caller : nullptr;
+}

@@ -123,6 +123,9 @@ bool sql_busy(const struct sql_service *service);
 /* That of the job which this process is doing; 0 if it is no worker of the service. */
 uint64_t sql_history_from(const struct sql_service *service, uint32_t pid);
 
+/* The caller of that job; nullptr if there is none. */
+const char *sql_caller(const struct sql_service *service, uint32_t pid);
+
 /* End the workers and free the service. cb (may be NULL) is called when they have ended or been
  * abandoned. No job may be left: stop the HTTP server first. */
 void sql_close(struct sql_service *service, void (*cb)(void *data), void *data);

@@ -245,6 +245,8 @@ static void answer(struct turn *t, int rc)
         commit_latency_add(c, (double)(uv_hrtime() - t->asked_at) / 1e6);
         if (rc != FLO_OK) {
             turn_note_failure(t, t->lease != NULL ? t->lease->db : NULL, rc, "");
+        } else {
+            top_count_commit(t);
         }
     }
     t->txid = 0;

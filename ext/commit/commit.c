@@ -70,6 +70,7 @@ void commit_name(struct replicated *r)
     make_token(r);
     commit_begin(&r->txn.commit);
     last_commit_begin(r);
+    note_commit(r);
 }
 
 /* A late transaction costs the others in its batch their commit, and all of them would try again together. */

@@ -11,6 +11,7 @@
 #include <assert.h>
 
 #include "lib/base/error.h"
+#include "lib/replica/notes.h"
 #include "ext/lock/lock_impl.h"
 
 #define CLAIM_MS 200  /* for the leader to see that the daemon is gone */
@@ -75,6 +76,12 @@ static void prepare(struct replicated *r, struct failover *s)
     int rc = collect(r, s, s->commit.batch.n, &batch);
 
     commit_collected(&s->commit, &batch, rc);
+}
+
+/* After a grant, which says whether all members read authors. */
+static void sign(const struct replicated *r, struct failover *s)
+{
+    notes_sign(s->link.joins ? r->fence.notes : NULL, &s->txn);
 }
 
 /* ---- The leader -------------------------------------------------------------------------- */
@@ -246,6 +253,7 @@ static void attempt(struct replicated *r, struct failover *s, int64_t deadline)
     }
     if (c->state == COMMIT_READY && lock(r, s, deadline)) {
         s->grant.goes_on = is_open(r);
+        sign(r, s);
         rc = propose(s, r->txn.part, deadline);
     }
     if (rc == FLO_OK && is_open(r)) { /* the leader keeps the lock for its claim */
@@ -564,6 +572,7 @@ int failover_commit_beside(struct replicated *r, int64_t deadline)
     rc = rc == FLO_OK ? collect(r, s, 1, &batch) : rc;
     failover_close(s);
     if (rc == FLO_OK) {
+        sign(r, s);
         rc = failover_propose_once(s, within(BESIDE_MS, deadline));
         if (rc == FLO_UNKNOWN) {
             commit_learned(&r->txn.commit, rc);

@@ -105,6 +105,7 @@ static void say_writing(struct replicated *r, bool writes)
 void lock_drop_fence(struct replicated *r)
 {
     r->held.until = 0;
+    note_end(r);
     if (r->fence.fd >= 0 && r->fence_pid == this_process()) {
         fence_unlock(&r->fence);
     } else {
@@ -200,6 +201,7 @@ static int lock_cluster(struct replicated *r)
 {
     struct wire_msg answer;
     bool interrupted = false;
+    int64_t asked_us = uptime_us();
     int rc;
 
     assert(r->write == WRITE_NONE);
@@ -239,6 +241,7 @@ static int lock_cluster(struct replicated *r)
         lock_note_held(r, INT64_MAX);
         r->txn.first = index_frames(&r->index);
         r->txn.page_size = index_page_size(&r->index);
+        note_begin(r, asked_us);
         careful_watch(r);
         atomic_fetch_add(&r->counters.grants, 1);
     }

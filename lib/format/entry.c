@@ -277,18 +277,20 @@ int record_decode(const void *data, size_t n, struct record *r)
     struct record out = {0};
     uint32_t bytes = cursor_u32(&c);
     uint8_t kind = cursor_u8(&c);
-    uint8_t zero = cursor_u8(&c);
+    uint32_t author_bytes = 8U * cursor_u8(&c);
     uint16_t name = cursor_u16(&c);
     int rc;
 
-    if (c.bad || bytes != n || n % 8 != 0 || zero != 0) {
+    if (c.bad || bytes != n || n % 8 != 0 || author_bytes > c.n) {
         return FLO_CORRUPT;
     }
     if (kind < RECORD_TRANSACTION || kind > RECORD_REGISTRY) {
         return FLO_VERSION;
     }
     out.kind = kind == RECORD_PARCEL ? RECORD_TRANSACTION : (enum record_kind)kind;
-    rc = decode_name(&c, name, out.db);
+    c.n -= author_bytes;
+    out.author = (struct wire_blob){c.p + c.n, author_bytes};
+    rc = author_bytes == 0 || out.kind == RECORD_TRANSACTION ? decode_name(&c, name, out.db) : FLO_CORRUPT;
     if (rc == FLO_OK) {
         rc = decode_body(&c, &out, kind == RECORD_PARCEL);
     }

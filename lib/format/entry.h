@@ -20,10 +20,13 @@
  * RECORD, a multiple of 8 bytes:
  *
  *   0       4     5     6      8
- *   +-------+-----+-----+------+-------------------+--------+
- *   | bytes |kind | 0   | name | name, padded to 8 | body   |
- *   |       |     |     | bytes|                   |        |
- *   +-------+-----+-----+------+-------------------+--------+
+ *   +-------+-----+-----+------+-------------------+--------+--------+
+ *   | bytes |kind |words| name | name, padded to 8 | body   | author |
+ *   |       |     |     | bytes|                   |        |        |
+ *   +-------+-----+-----+------+-------------------+--------+--------+
+ *
+ * words: the length of the author (lib/format/author.h) divided by 8. It is 0 before format 7, and in all records
+ * but a transaction's last.
  *
  * kinds: CREATE and DROP have no body. TRANSACTION's body:
  *
@@ -88,7 +91,7 @@
 
 /* The newest format that is read here. 2 has PARCELs; 3 has names that are paths (db_name.h), and
  * any number of databases; 4 has times; 5 has PROGRAMs; 6 has SETTINGs and stopped programs;
- * 7 has joint entries and the REGISTRY. */
+ * 7 has joint entries, authors and the REGISTRY. */
 #ifndef ENTRY_FORMAT
 #define ENTRY_FORMAT 7
 #endif
@@ -100,6 +103,7 @@
 #define ENTRY_FORMAT_TIME 4
 #define ENTRY_FORMAT_FLOOR 6 /* every release that the handshake lets in reads it */
 #define ENTRY_FORMAT_JOINT 7
+#define ENTRY_FORMAT_AUTHOR 7
 #define ENTRY_FORMAT_REGISTRY 7
 
 enum record_kind {
@@ -142,6 +146,7 @@ struct record
     uint32_t fragment;
     uint32_t n_fragments;
     struct wire_blob images; /* borrowed from the decoded bytes */
+    struct wire_blob author; /* the same; may be empty */
     uint64_t parcel_bytes;   /* 0: the pages are here */
     uint32_t parcel_records;
 };

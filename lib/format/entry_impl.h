@@ -6,14 +6,15 @@
 #include "lib/format/entry.h"
 
 #define RECORD_HEADER 8
+#define AT_AUTHOR_WORDS 5 /* in the header */
 #define RECORD_FIXED 56 /* a TRANSACTION's body without its images */
 #define IMAGE_HEADER 16
 #define RECORD_PARCEL 5 /* a kind: once decoded, it is a transaction with parcel_bytes */
 
 enum { ENCODING_RAW = 0, ENCODING_LZ4 = 1, ENCODING_LZ4_DIFFERENCE = 2 };
 
-/* Offsets in a TRANSACTION's body that are filled in at the end. */
-enum { AT_AFTER = 16, AT_IMAGES = 44, AT_FRAGMENT = 48, AT_FRAGMENTS = 52 };
+/* Offsets in a TRANSACTION's body. */
+enum { AT_AFTER = 16, AT_COMMIT_ID = 24, AT_IMAGES = 44, AT_FRAGMENT = 48, AT_FRAGMENTS = 52 };
 
 /* One record holds at most the target and one page more. */
 #define RECORD_BYTES_MAX (RECORD_BYTES_TARGET + 65536 + 4096)

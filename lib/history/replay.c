@@ -121,7 +121,7 @@ static bool peek_record(const struct replay *r, struct record *rec, size_t *n)
 static int keep_record(struct replay *r, const struct record *rec, size_t n)
 {
     const uint8_t *bytes = cursor_bytes(&r->unread, n);
-    uint64_t images_offset = r->segment.in.offset - r->unread.n - rec->images.len;
+    uint64_t images_offset = r->segment.in.offset - r->unread.n - rec->author.len - rec->images.len;
     int rc = r->take != NULL ? r->take(r->data, rec, images_offset) : buf_append(&r->records, bytes, n);
 
     r->change.n_images += rec->n_images;
@@ -181,6 +181,7 @@ static int take_record(struct replay *r)
     r->change.after = (struct moment){{rec.txid, rec.after}, r->frame_us};
     r->change.n_pages = rec.n_pages;
     r->change.origin = rec.origin;
+    r->change.author = author_decode(rec.author);
     r->change.has_parcel = rec.parcel_bytes != 0;
     r->change.parcel = (struct track_file){.serial = r->file.serial,
                                            .kind = TRACK_PARCEL,

@@ -6,6 +6,7 @@
 #ifndef FLOTILLA_REPLAY_H
 #define FLOTILLA_REPLAY_H
 
+#include "lib/format/author.h"
 #include "lib/history/draft.h"
 #include "lib/history/segment.h"
 #include "lib/history/track.h"
@@ -17,6 +18,7 @@ struct change
     uint32_t n_images; /* pages that it has written; 0 if they are in a parcel */
     uint64_t bytes;
     uint32_t origin; /* the node that it was written on */
+    struct author author;
     bool has_parcel;
     struct track_file parcel;
     bool is_part; /* of a file that is being adopted, and more of it follows */

@@ -16,11 +16,13 @@
 #include "lib/base/error.h"
 #include "lib/base/fileio.h"
 #include "lib/replica/forecast.h"
+#include "lib/replica/notes.h"
 
 #define FENCE_BYTES 16
 #define BATON_AT 64
 #define FORECASTS_AT 512
 #define FILE_BYTES 4096
+#define MAPPED_BYTES (FILE_BYTES + NOTES_BYTES_MAX) /* the file grows into it */
 #define LINE_AT FILE_BYTES
 
 static_assert(BATON_AT + sizeof(struct baton) <= FORECASTS_AT, "the baton fits");
@@ -83,19 +85,28 @@ static int check_or_fill(int fd, int create)
 }
 
 /* Allocated, as a page that finds no room when it is first written to is a signal. */
-static struct baton *map_baton(int fd, int create)
+bool fence_grow_notes(struct fence *f, size_t bytes)
+{
+    size_t n_pages = (bytes + NOTES_BYTES - 1) / NOTES_BYTES;
+
+    return bytes <= NOTES_BYTES_MAX && posix_fallocate(f->fd, 0, (off_t)(FILE_BYTES + n_pages * NOTES_BYTES)) == 0;
+}
+
+void fence_find_baton(struct fence *f)
 {
     struct stat st;
-    uint8_t *page;
 
-    if (create && posix_fallocate(fd, 0, FILE_BYTES) != 0) {
-        return NULL;
+    if (f->notes != NULL || fstat(f->fd, &st) != 0 || st.st_size < FILE_BYTES) {
+        return;
     }
-    if (fstat(fd, &st) != 0 || st.st_size < FILE_BYTES) {
-        return NULL;
+    if (f->baton == NULL) {
+        uint8_t *page = mmap(NULL, MAPPED_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, f->fd, 0);
+
+        f->baton = page != MAP_FAILED ? (struct baton *)(void *)(page + BATON_AT) : NULL;
     }
-    page = mmap(NULL, FILE_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
-    return page != MAP_FAILED ? (struct baton *)(void *)(page + BATON_AT) : NULL;
+    if (f->baton != NULL && st.st_size >= FILE_BYTES + NOTES_BYTES) {
+        f->notes = (void *)((uint8_t *)f->baton - BATON_AT + FILE_BYTES);
+    }
 }
 
 int fence_open(struct fence *f, const char *path, int create)
@@ -104,8 +115,7 @@ int fence_open(struct fence *f, const char *path, int create)
     int fd;
     int rc;
 
-    f->fd = -1;
-    f->baton = NULL;
+    *f = (struct fence){.fd = -1};
     do {
         fd = open(path, flags, 0660);
     } while (fd < 0 && errno == EINTR);
@@ -120,15 +130,10 @@ int fence_open(struct fence *f, const char *path, int create)
         return rc;
     }
     f->fd = fd;
-    f->baton = map_baton(fd, create);
-    return FLO_OK;
-}
-
-void fence_find_baton(struct fence *f)
-{
-    if (f->baton == NULL) {
-        f->baton = map_baton(f->fd, 0);
+    if (!create || fence_grow_notes(f, NOTES_BYTES) || posix_fallocate(fd, 0, FILE_BYTES) == 0) {
+        fence_find_baton(f);
     }
+    return FLO_OK;
 }
 
 struct forecasts *fence_forecasts(const struct fence *f)
@@ -139,8 +144,9 @@ struct forecasts *fence_forecasts(const struct fence *f)
 void fence_close(struct fence *f)
 {
     if (f->baton != NULL) {
-        munmap((uint8_t *)f->baton - BATON_AT, FILE_BYTES);
+        munmap((uint8_t *)f->baton - BATON_AT, MAPPED_BYTES);
         f->baton = NULL;
+        f->notes = NULL;
     }
     if (f->fd >= 0) {
         close(f->fd);
@@ -157,7 +163,7 @@ bool fence_is_whole(const struct fence *f)
 
     return pread(f->fd, raw, sizeof raw, 0) == (ssize_t)sizeof raw &&
            memcmp(raw, magic, sizeof magic) == 0 &&
-           (page == NULL || (fstat(f->fd, &st) == 0 && st.st_size >= FILE_BYTES &&
+           (page == NULL || (fstat(f->fd, &st) == 0 && st.st_size >= FILE_BYTES + (f->notes != NULL ? NOTES_BYTES : 0) &&
                              memcmp(page, magic, sizeof magic) == 0));
 }
 
@@ -239,7 +245,7 @@ bool fence_client_writes(const struct fence *f)
 bool fence_client_writes_at(const char *path)
 {
     alignas(struct baton) uint8_t page[FILE_BYTES];
-    struct fence f = {open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC), (void *)(page + BATON_AT)};
+    struct fence f = {.fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC), .baton = (void *)(page + BATON_AT)};
     bool writes = f.fd >= 0 && read_at(f.fd, page, sizeof page, 0) == FLO_OK && fence_client_writes(&f);
 
     if (f.fd >= 0) {

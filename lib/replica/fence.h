@@ -2,12 +2,12 @@
  *
  * One file per replica, "<database>-fence", little-endian:
  *
- *   0            8                16   64                     512                4096
- *   +------------+----------------+----+----------------------+------------------+
- *   | "FLOFENC1" | grant, 0: none | 0  | struct baton, then 0 | lib/replica/forecast.h  |
- *   +------------+----------------+----+----------------------+------------------+
+ *   0            8                16   64                     512          4096
+ *   +------------+----------------+----+----------------------+------------+---------+
+ *   | "FLOFENC1" | grant, 0: none | 0  | struct baton, then 0 | forecast.h | notes.h |
+ *   +------------+----------------+----+----------------------+------------+---------+
  *
- * The first releases made it 16 bytes long, and read no more. The baton never leaves its
+ * The first releases made it 16 bytes long, and 0.5.0 without notes. The baton never leaves its
  * machine, and is worth nothing without the grant, so it is in the machine's byte order.
  *
  * Whoever holds the exclusive lock on byte 0 may append to the WAL and change
@@ -27,6 +27,7 @@
 #define FLOTILLA_FENCE_H
 
 #include <stdatomic.h>
+#include <stddef.h>
 #include <stdint.h>
 
 /* The files that a grant is for. Its wal-index has the grant as its tag (lib/format/wal.h). */
@@ -80,6 +81,7 @@ struct fence
 {
     int fd; /* -1 when closed; owned */
     struct baton *baton; /* mapped; NULL: there is no room for it */
+    struct notes *notes; /* the same */
 };
 
 /* Open, creating it when create is set (mode 0660 & ~umask). The descriptor is
@@ -88,8 +90,11 @@ struct fence
 int fence_open(struct fence *f, const char *path, int create);
 void fence_close(struct fence *f);
 
-/* Map the baton if the file has got one since it was opened. A power loss may leave the file empty. */
+/* Map the baton and the notes if the file has got them since it was opened. A power loss may leave the file empty. */
 void fence_find_baton(struct fence *f);
+
+/* Allocate whole pages for that many bytes of notes. False: there is no room. */
+bool fence_grow_notes(struct fence *f, size_t bytes);
 
 /* Anybody may use them at any time. NULL if there is no baton. */
 struct forecasts *fence_forecasts(const struct fence *f);

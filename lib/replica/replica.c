@@ -13,6 +13,7 @@
 #include "lib/format/commit_id.h"
 #include "lib/base/error.h"
 #include "lib/replica/replica_impl.h"
+#include "lib/replica/notes.h"
 
 int replica_error(struct replica *r, int rc, const char *format, ...)
 {
@@ -129,6 +130,9 @@ int replica_give_fence(struct replica *r, uint64_t grant)
         *b = (struct baton){.txid = r->position.txid, .turn = 1, .is_distant = b->is_distant};
         b->id_prefix = o.identity != 0 ? commit_id_prefix_for(r->name, o.created, o.identity) : 0;
         replica_name_files(r, grant);
+    }
+    if (r->impl->fence.notes != NULL) {
+        notes_clear(r->impl->fence.notes);
     }
     r->impl->col.valid = false;
     r->impl->col.last_frame = 0;

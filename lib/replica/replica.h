@@ -382,6 +382,7 @@ bool replica_changes_schema(struct sqlite3_file *db, struct sqlite3_file *wal, u
  * before the fence is taken back: nobody else writes then, and what is pending stays. FLO_BUSY:
  * one of them is writing. */
 struct baton *replica_baton(const struct replica *r);
+struct notes *replica_notes(const struct replica *r);
 int replica_stop_clients(struct replica *r);
 
 /* As fence_client_writes. From any thread, while the fence is given away. */

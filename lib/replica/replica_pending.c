@@ -9,6 +9,7 @@
 
 #include "lib/base/error.h"
 #include "lib/replica/replica_impl.h"
+#include "lib/replica/notes.h"
 
 #define SALT_AT 8    /* in a frame's header */
 #define COOKIE_AT 40 /* in page 1: counts the changes of the schema */
@@ -34,6 +35,11 @@ bool replica_client_writes(const struct replica *r)
 struct baton *replica_baton(const struct replica *r)
 {
     return r->impl != NULL ? r->impl->fence.baton : NULL;
+}
+
+struct notes *replica_notes(const struct replica *r)
+{
+    return r->impl != NULL ? r->impl->fence.notes : NULL;
 }
 
 int replica_stop_clients(struct replica *r)
@@ -184,6 +190,9 @@ int replica_publish_pending(struct replica *r)
     }
     if (rc == FLO_OK) {
         rc = replica_publish(r, &h);
+    }
+    if (rc == FLO_OK && replica_notes(r) != NULL) {
+        replica_notes(r)->published = r->position.txid + r->impl->col.pending.batch.n;
     }
     return rc == FLO_OK ? replica_adopt(r, &h) : rc;
 }

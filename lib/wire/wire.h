@@ -421,7 +421,7 @@ enum wire_relay_step {
     WIRE_RELAY_RUN,   /* its last piece */
     WIRE_RELAY_FETCH, /* the next piece of the answer */
     WIRE_RELAY_CANCEL,
-    WIRE_RELAY_REACH /* before the first piece: a u64, the token's history_from. acb853cb does not know it */
+    WIRE_RELAY_CALLER /* before the first piece: a u64, the token's history_from, and the caller's name. Since version 16 */
 };
 
 /* Remove this folder if it is empty once raft's log is applied up to index (daemon/db/files/folders.h).

@@ -111,6 +111,7 @@ int sql_encode_request(struct buf *out, const struct sql_request *r)
     PUT(wire_put_str(out, r->id))
     PUT(wire_put_str(out, r->baton))
     PUT(wire_put_str(out, r->next_baton))
+    PUT(wire_put_str(out, r->caller))
     PUT(wire_put_blob(out, r->key))
     PUT(wire_put_blob(out, r->body))
     return end(out, at, rc);
@@ -188,6 +189,7 @@ static bool get_request(struct cursor *c, struct sql_request *r)
     wire_get_str(c, r->id);
     wire_get_str(c, r->baton);
     wire_get_str(c, r->next_baton);
+    wire_get_str(c, r->caller);
     r->key = wire_get_blob(c);
     r->body = wire_get_blob(c);
     return op >= KV_LIST && op <= SQL_CURSOR && r->slot < SQL_SLOTS;

@@ -14,7 +14,7 @@
  *              24  u64  write     (a number that no other write has)
  *              32  u32  five times: struct sql_limits (SQL)
  *              52  str  id        (u16 length, at most 255 bytes)
- *                  str  baton, next_baton
+ *                  str  baton, next_baton, caller
  *                  blob key       (u32 length, bytes)
  *                  blob body      of the HTTP request
  *
@@ -113,6 +113,7 @@ struct sql_request
     wire_str id;
     wire_str baton;      /* what the daemon has seen in the body; "": none */
     wire_str next_baton; /* for the client, if the slot keeps the stream */
+    wire_str caller;     /* for the history: `by` in lib/format/author.h */
     struct wire_blob key, body;
 };
 

@@ -157,6 +157,8 @@ CLUSTER_TESTS = \
     tests/cluster/test_stopped.py \
     tests/cluster/test_killloop.py \
     tests/cluster/test_holders.py \
+    tests/cluster/test_top.py \
+    tests/cluster/test_authors.py \
     tests/cluster/test_long_transactions.py \
     tests/cluster/test_tutorial.py \
     tests/cluster/test_proxies.py \

@@ -5,6 +5,7 @@ import concurrent.futures
 import http.client
 import itertools
 import json
+import os
 import signal
 
 import suite
@@ -62,6 +63,11 @@ class TestForwarding(DistantTest):
 
     def test_a_leader_that_stops_fails_no_write(self):
         self.assertEqual(self.under_load(lambda: self.cluster[1].kill(signal.SIGTERM)), {200})
+
+    def test_the_history_names_the_caller_of_a_forwarded_write(self):
+        self.under_load(lambda: None)
+        transactions = self.cluster[1].http(f"/_db/{self.database}/history?count=200")[1]["transactions"]
+        self.assertEqual({t["by"].partition(", ")[2] for t in transactions if int(t["txid"]) > 3}, {f"HTTP, uid {os.geteuid()}"})
 
     def test_a_new_leader_fails_no_write(self):
         self.assertEqual(self.under_load(lambda: self.cluster.make_lead(self.cluster[2])), {200})

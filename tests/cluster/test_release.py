@@ -207,6 +207,19 @@ class TestClientsOfTheRelease(ReleasedTest):
         self.assertEqual(clients[0].one("SELECT n FROM counter"), 200 * len(clients))
         self.cluster.assert_same_bytes(self, self.database)
 
+    def test_an_old_guest_catches_up_on_transactions_that_name_their_author(self):
+        for node in self.cluster:
+            self.change(node, harness.DAEMON)
+        follower = self.cluster.followers()[0]
+        old = self.client(follower, timeout=20.0)
+        old.sql("CREATE TABLE t(v)")
+        harness.EXTENSION = self.current_extension
+        new = self.client(self.cluster.leader(), timeout=20.0)
+        follower.kill()
+        for c in new, old, new, old:
+            c.sql("INSERT INTO t VALUES (1)")
+        self.assertEqual(new.sql("SELECT by IS NOT NULL FROM flotilla_changes(2)"), [(1,), (0,), (1,), (0,)])
+
 
 class TestRunnersOfTheRelease(Runners, ReleasedTest):
 

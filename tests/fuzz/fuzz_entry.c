@@ -10,10 +10,12 @@
  *  - the pages of an accepted transaction, given to a builder, come back equal
  *  - what a builder made from any pages decodes to the same pages, and its
  *    fragments are numbered in order
+ *  - its author is plain text, and without that it has the same pages
  *  - one without pages encodes to the same bytes, also if it names a parcel */
 #include <string.h>
 #include <xxhash.h>
 
+#include "lib/format/author.h"
 #include "lib/format/entry_impl.h"
 #include "lib/base/error.h"
 #include "lib/format/registry_table.h"
@@ -207,6 +209,22 @@ static void check_parcel(const struct record *r, const void *data, size_t n)
     txn_builder_close(&b);
 }
 
+static void check_record(const void *data, size_t n);
+
+static void check_author(const struct record *r, const void *data, size_t n)
+{
+    struct author a = author_decode(r->author);
+    uint8_t *copy = malloc(n);
+    struct record without;
+
+    REQUIRE(copy != NULL && strpbrk(a.by, "\t\n") == NULL && strpbrk(a.label, "\t\n") == NULL);
+    memcpy(copy, data, n);
+    n = author_remove(copy);
+    REQUIRE(record_decode(copy, n, &without) == FLO_OK && without.images.len == r->images.len && without.author.len == 0);
+    check_record(copy, n);
+    free(copy);
+}
+
 static void check_record(const void *data, size_t n)
 {
     struct record r;
@@ -220,6 +238,10 @@ static void check_record(const void *data, size_t n)
     REQUIRE(r.kind == RECORD_MEMBER || r.kind == RECORD_PROGRAM || r.kind >= RECORD_SETTING || db_name_valid(r.db));
     if (r.kind != RECORD_TRANSACTION) {
         check_simple(&r, data, n);
+        return;
+    }
+    if (r.author.len > 0) {
+        check_author(&r, data, n);
         return;
     }
     if (r.parcel_bytes != 0) {

@@ -1,6 +1,7 @@
 /* A file for `flotilla sql` (cli/sql/), read as a script and as a sheet.
  *
  *  - read line by line, a statement ends where sqlite3_complete() says
+ *  - its shape has no string
  *  - a statement of a schema is whole with its ending
  *  - a statement of a dump is replaced by whole statements
  *  - a row that is taken is UTF-8 in each field, whatever the file's encoding
@@ -11,6 +12,7 @@
 #include <unistd.h>
 
 #include "cli/sql/sheet.h"
+#include "lib/base/sql_shape.h"
 #include "lib/replica/forecast.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -53,6 +55,14 @@ static void check_ends(const char *text)
     REQUIRE(strcasestr(text, "EXPLAIN") != NULL || strpbrk(text, "\v\xef") != NULL ||
             sqlite3_complete(text) == (any && scan.place == SCAN_NOTHING && scan.closer == 0));
     free(copy);
+}
+
+static void check_shape(const char *text)
+{
+    char shape[40];
+
+    sql_shape(text, shape, sizeof shape);
+    REQUIRE(strpbrk(text, "\"`[") != NULL || strchr(shape, '\'') == NULL);
 }
 
 static void check_ending(const char *text)
@@ -120,6 +130,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     cli_quiet = true;
     check_ends(text);
     check_ending(text);
+    check_shape(text);
     check_dump(text);
     check_sheet(data, n);
     free(text);

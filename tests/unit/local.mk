@@ -78,6 +78,7 @@ UNIT_TESTS = \
     tests/unit/test_plain_text \
     tests/unit/test_json_text \
     tests/unit/test_sql_token \
+    tests/unit/test_notes \
     tests/unit/test_proposal \
     tests/unit/test_raft_guard \
     tests/unit/test_replica_xattr \

@@ -32,6 +32,7 @@ struct writer
     struct buf tallies;   /* for a summary */
     struct unknown_tables *unknown;
     const struct differ *differ;
+    const struct change *change;
     bool has_new_schema;
 };
 
@@ -40,6 +41,40 @@ struct writer
 static uint64_t event_bytes(const struct writer *w)
 {
     return w->out->place.n_bytes + w->out->n_pending;
+}
+
+/* Write what the form has between two values. */
+static void put(struct writer *w, const char *in_json, const char *in_fields)
+{
+    output_text(w->out, w->query->form == FORM_FIELDS ? in_fields : in_json);
+}
+
+/* text has no tab and no newline. */
+static void put_member(struct writer *w, const char *name, const char *text)
+{
+    if (text[0] != '\0') {
+        put(w, name, "\t");
+        (w->query->form == FORM_FIELDS ? output_text : output_name)(w->out, text);
+    }
+}
+
+static void put_author(struct writer *w)
+{
+    const struct author *a = &w->change->author;
+    char by[AUTHOR_TEXT_BYTES];
+
+    if (a->by[0] != '\0' && w->out->place.kind != PLACE_IN_SNAPSHOT) {
+        put_member(w, ",\"by\":", author_text(a, w->change->origin, by));
+        put_member(w, ",\"label\":", a->label);
+    }
+}
+
+static void end_change(struct writer *w)
+{
+    if (w->query->form == FORM_FIELDS) {
+        put_author(w);
+    }
+    put(w, "}", "\n");
 }
 
 static void end_event(struct writer *w, enum changes_place_kind kind, uint64_t n_changes)
@@ -54,6 +89,7 @@ static void end_event(struct writer *w, enum changes_place_kind kind, uint64_t n
             output_text(w->out, ",\"schema_version\":");
             output_integer(w->out, differ_new_schema_version(w->differ));
         }
+        put_author(w);
         output_text(w->out, tail);
     }
     output_arrive(w->out, &next);
@@ -95,12 +131,6 @@ static void put_tally(struct writer *w, const struct tally *t)
 }
 
 /* ---- Changes ------------------------------------------------------------------------------- */
-
-/* Write what the form has between two values. */
-static void put(struct writer *w, const char *in_json, const char *in_fields)
-{
-    output_text(w->out, w->query->form == FORM_FIELDS ? in_fields : in_json);
-}
 
 /* False: the consumer has this change already. A part ends only when another change follows, so the
  * last part is never empty. */
@@ -196,7 +226,7 @@ static int on_row(void *data, const struct row_change *c)
             output_text(w->out, ",\"unsure\":");
             output_name(w->out, unsure);
         }
-        put(w, "}", "\n");
+        end_change(w);
     }
     return w->out->rc;
 }
@@ -250,7 +280,7 @@ static int on_schema(void *data, const struct schema_change *c)
         put_sql(w, c->before);
         put(w, ",\"after\":", "\t");
         put_sql(w, c->after);
-        put(w, "}", "\n");
+        end_change(w);
     }
     return w->out->rc;
 }
@@ -259,7 +289,7 @@ int event_write_all(struct output *o, const struct changes_query *q, struct diff
                     const struct versions_step *step, const struct changes_place *from,
                     struct unknown_tables *unknown)
 {
-    struct writer w = {.out = o, .query = q, .unknown = unknown, .differ = differ,
+    struct writer w = {.out = o, .query = q, .unknown = unknown, .differ = differ, .change = &step->change,
                        .has_new_schema = step->before.n_pages == 0};
     const struct differ_sink sink = {&w, is_in_filter, on_schema, on_row, keeps_copy(q)};
     int rc;

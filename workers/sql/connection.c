@@ -485,7 +485,7 @@ bool sql_stream_has_settings(const struct sql_slot *k)
     int foreign_keys = 0;
 
     sqlite3_db_config(k->db, SQLITE_DBCONFIG_ENABLE_FKEY, -1, &foreign_keys);
-    return g->has_settings || (g->has_deferred && k->run.is_script) ||
+    return g->has_settings || (g->has_deferred && k->run.is_script) || k->author.label[0] != '\0' ||
            (foreign_keys != 0) != k->stream.foreign_keys;
 }
 

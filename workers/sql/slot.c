@@ -2,6 +2,7 @@
 #include "workers/sql/slot.h"
 
 #include <assert.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "workers/sql/engine.h"
@@ -44,6 +45,11 @@ void sql_slot_run(struct sql_slot *k, const struct sql_request *r, struct sql_an
     a->slot = k->slot;
     k->run = (struct sql_run){.r = r, .deadline = uptime_ms() + r->timeout_ms, .closes = true};
     k->body.len = 0;
+    if (!r->continues) {
+        k->author = (struct author){};
+    }
+    snprintf(k->author.by, sizeof k->author.by, "%.*s", AUTHOR_BY_BYTES - 1, r->caller);
+    author_served = &k->author;
     if (r->op < SQL_QUERY) {
         k->run_table(k, a);
     } else {

@@ -17,6 +17,7 @@
 #include <sys/types.h>
 
 #include "lib/base/clock.h"
+#include "lib/format/author.h"
 #include "workers/sql/guard.h"
 #include "lib/worker/frames.h"
 
@@ -111,6 +112,7 @@ struct sql_slot
     struct sql_connection connection;
     struct sql_stream stream;
     struct sql_run run;
+    struct author author; /* the label lasts as long as the stream */
     struct sql_error error; /* what has failed last */
     struct buf body;       /* of the last answer */
 };

@@ -100,13 +100,17 @@ static json_t *moment_json(const struct moment *m)
 
 static json_t *change_json(const struct change *c)
 {
-    return json_pack("{s:o, s:o, s:o, s:o, s:I, s:o, s:I, s:I}", "first_txid",
+    char by[AUTHOR_TEXT_BYTES];
+
+    return json_pack("{s:o, s:o, s:o, s:o, s:I, s:o, s:I, s:I, s:s*, s:s*}", "first_txid",
                      txid_json(c->before.position.txid + 1), "txid",
                      txid_json(c->after.position.txid), "time", time_json(c->after.time_us),
                      "checksum", json_sprintf("%016" PRIx64, c->after.position.checksum), "node_id",
                      (json_int_t)c->origin, "pages_written",
                      c->has_parcel ? json_null() : json_integer(c->n_images), "record_bytes",
-                     (json_int_t)c->bytes, "pages", (json_int_t)c->n_pages);
+                     (json_int_t)c->bytes, "pages", (json_int_t)c->n_pages, "by",
+                     c->author.by[0] != '\0' ? author_text(&c->author, c->origin, by) : NULL, "label",
+                     c->author.label[0] != '\0' ? c->author.label : NULL);
 }
 
 /* NULL: out of memory. */

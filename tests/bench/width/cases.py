@@ -101,6 +101,9 @@ def through_sqlite(d: Database, how: str, prefix: list[object], extension: str =
         yield both("point read", "points", scattered(5000, d.rows), per=5000)
         yield both("scan", "once", SUM)
         yield both("single commit", "commits", 200, per=200)
+        if extension:
+            yield Case(f"{how}: single commit with a label, {d.name}", lambda: ours("labelled", 200),
+                       lambda: plain("commits", 200), 200)
         yield both("BEGIN, read, insert, COMMIT", "transactions", 100, per=100)
         yield both("bulk insert", "bulk", d.rows, undo="DELETE FROM b")
         yield both("UPDATE of all rows", "once", UPDATE)
@@ -231,6 +234,9 @@ def nodes(d: Database) -> Iterator[Case]:
     if d.name == "small":  # once a node has left, it fails with a warning
         yield Case("status", lambda: c.flotilla("status"),
                    lambda: run("curl", "-sf", *(f"http://:{c.token}@127.0.0.1:{c.port(n)}/status" for n in (1, 2, 3))), rounds=9)
+    yield Case(f"top, {d.name}", lambda: c.flotilla("top"),
+               lambda: run("curl", "-sf", *(f"http://:{c.token}@127.0.0.1:{c.port(n)}/status" for n in (1, 2, 3))),
+               before=lambda: d.commit(UPDATE), rounds=9)
     yield Case(f"join, {d.name}", c.join, lambda: run(c.daemon, "--version") + copy(d.seed), after=c.leave)
 
 

@@ -73,6 +73,11 @@ class Work:
         for i in range(n):
             self.db.execute(INSERT, (i, TEXT))
 
+    def labelled(self, n: int) -> None:
+        for i in range(n):
+            self.db.execute("SELECT flotilla_label(?1)", (f"request {i}",))
+            self.db.execute(INSERT, (i, TEXT))
+
     def transactions(self, n: int) -> None:
         for i in range(n):
             self.db.execute("BEGIN")

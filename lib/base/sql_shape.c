@@ -1,0 +1,81 @@
+/* See sql_shape.h. */
+#include "lib/base/sql_shape.h"
+
+#include <string.h>
+
+#include "lib/base/sql_token.h"
+
+#define CUT "..."
+
+/* The tokens before the one that is looked at. */
+struct before
+{
+    const char *last, *second_last;
+    bool lists_columns; /* from INSERT INTO to its first ')', or to its values */
+};
+
+static bool is_name(const char *next, const struct before *b)
+{
+    static const char *const words[] = {"UPDATE", "JOIN", "TABLE", "INDEX", "SET"};
+
+    for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
+        if (sql_is(b->last, words[i])) {
+            return true;
+        }
+    }
+    return b->lists_columns || *b->last == '.' || *next == '.' || (*b->last == ',' && *next == '=') ||
+           (sql_is(b->last, "FROM") && !sql_is(b->second_last, "DISTINCT"));
+}
+
+static bool is_value(const char *p, const char *end, const struct before *b)
+{
+    switch (*p | 0x20) {
+    case '"':
+        return *p == '"' && !is_name(sql_skip(end), b);
+    case 'x':
+        return p[1] == '\'';
+    case 't':
+        return sql_is(p, "TRUE");
+    case 'f':
+        return sql_is(p, "FALSE");
+    default:
+        return *p == '\'' || (*p >= '0' && *p <= '9');
+    }
+}
+
+static void pass(struct before *b, const char *p)
+{
+    if (b->lists_columns) {
+        b->lists_columns = *p != ')' && !sql_is(p, "VALUES") && !sql_is(p, "SELECT") && !sql_is(p, "WITH") &&
+                           !sql_is(p, "DEFAULT");
+    } else {
+        b->lists_columns = (*p | 0x20) == 'i' && sql_is(p, "INTO") && !sql_is(b->last, "VACUUM");
+    }
+    b->second_last = b->last;
+    b->last = p;
+}
+
+void sql_shape(const char *sql, char *out, size_t size)
+{
+    struct before b = {"", "", false};
+    size_t n = 0;
+
+    for (const char *p = sql_first_word(sql), *end = p; *p != '\0'; p = sql_skip(end)) {
+        bool follows_blank = p != end, hides = is_value(p, end = sql_token_end(p), &b);
+        size_t length = hides ? 1 : (size_t)(end - p);
+
+        if (n + 1 + length + sizeof CUT > size) {
+            memcpy(out + n, CUT, sizeof CUT);
+            return;
+        }
+        if (follows_blank) {
+            out[n++] = ' ';
+        }
+        if (!hides || n == 0 || out[n - 1] != '?') { /* ?1 and x'00' are two tokens each */
+            memcpy(out + n, hides ? "?" : p, length);
+            n += length;
+        }
+        pass(&b, p);
+    }
+    out[n] = '\0';
+}
