@@ -5,7 +5,7 @@
  *
  * Loading counts for the whole process and for good: database files in a node's
  * directory are replicated from then on, those that this connection has open
- * and all that are opened later by any (vfs.c, join.c). All others are left alone. It
+ * and all that are opened later by any (vfs.c, join.c). All others are plain (plain.h). It
  * also registers functions and virtual tables on this connection and on all that are
  * opened later, and gives connections whose main database is replicated a busy timeout.
  *
@@ -13,6 +13,7 @@
  * on them, too. One process may load it into one copy of the SQLite library only; the
  * second copy is refused. */
 #include "ext/internal.h"
+#include "ext/plain.h"
 
 #define EXPORT __attribute__((visibility("default")))
 
@@ -28,6 +29,7 @@ static int connection_opened(sqlite3 *db, char **error,
     }
     functions_register(db);
     vtabs_register(db);
+    plain_guard(db);
     if (replicated_is_main(db)) {
         sqlite3_busy_timeout(db, BUSY_TIMEOUT_MS);
     }
@@ -40,6 +42,7 @@ static int load(sqlite3 *db, char **error)
 {
     int rc = join_connection(db, error);
 
+    plain_guard(db); /* also after a failure, which a program may ignore */
     if (rc == SQLITE_OK) {
         rc = functions_register(db);
     }

@@ -19,7 +19,7 @@
  *                               then, to ATTACH; not from triggers and views
  *   flotilla_version()          this extension's version
  *
- * position is NULL where nothing is replicated; the others fail then. */
+ * On a plain database (plain.h) there is nothing to wait for, and no position, leader or token. */
 #include "ext/internal.h"
 
 #include <inttypes.h>
@@ -37,6 +37,7 @@
 #include "lib/format/wal.h"
 #include "ext/guest/leader_link.h"
 #include "ext/lock/lock_impl.h"
+#include "ext/plain.h"
 
 #define CALL_MS 5000
 #define AGAIN_MS 10
@@ -89,11 +90,14 @@ static struct replicated *database_of(sqlite3_context *ctx)
     struct replicated *r = replicated_of(sqlite3_context_db_handle(ctx));
 
     if (r == NULL) {
-        sqlite3_result_error(
-            ctx, "flotilla: no replicated database is open on this connection",
-            -1);
+        sqlite3_result_error(ctx, PLAIN_NONE_REPLICATED, -1);
     }
     return r;
+}
+
+static bool is_plain(sqlite3_context *ctx)
+{
+    return plain_answers(sqlite3_context_db_handle(ctx));
 }
 
 /* Without a daemon: the code, if the stand-in can tell it. */
@@ -370,7 +374,7 @@ static void position_function(sqlite3_context *ctx, int n, sqlite3_value **v)
 static void leader_function(sqlite3_context *ctx, int n, sqlite3_value **v)
 {
     enum { LEADER = 4 };
-    struct replicated *r = database_of(ctx);
+    struct replicated *r = is_plain(ctx) ? NULL : database_of(ctx);
     wire_str cells[STATUS_COLUMNS];
     int rc;
 
@@ -427,10 +431,15 @@ static void wait_function(sqlite3_context *ctx, int n, sqlite3_value **v)
     wire_str text;
     int code;
 
-    if (sqlite3_value_type(v[0]) == SQLITE_NULL ||
+    if ((sqlite3_value_type(v[0]) == SQLITE_NULL && !is_plain(ctx)) ||
         sqlite3_value_int64(v[0]) < 0 || ms < 0 || ms > WAIT_MS_MAX) {
         sqlite3_result_error(ctx, "flotilla_wait(txid [, milliseconds]): txid must not be "
                                   "negative, and milliseconds must be at most 3600000", -1);
+        return;
+    }
+    /* A plain database's position is NULL, so any real txid is another database's. */
+    if (sqlite3_value_int64(v[0]) == 0 && is_plain(ctx)) {
+        sqlite3_result_int(ctx, 1);
         return;
     }
     r = database_of(ctx);
@@ -450,14 +459,19 @@ static void sync_function(sqlite3_context *ctx, int n, sqlite3_value **v)
 {
     sqlite3 *db = sqlite3_context_db_handle(ctx);
     sqlite3_int64 ms = n > 0 ? sqlite3_value_int64(v[0]) : connection_busy_timeout(db);
-    struct replicated *first = database_of(ctx);
+    struct replicated *first;
     bool is_visible = true;
 
-    if (first == NULL) {
-        return;
-    }
     if (n > 0 && (ms < 1 || ms > WAIT_MS_MAX)) {
         sqlite3_result_error(ctx, "flotilla_sync([milliseconds]): milliseconds must be 1 to 3600000", -1);
+        return;
+    }
+    if (is_plain(ctx)) {
+        sqlite3_result_int(ctx, plain_sees_all(db));
+        return;
+    }
+    first = database_of(ctx);
+    if (first == NULL) {
         return;
     }
     for (struct replicated *r = first; r != NULL; r = replicated_after(db, r)) {
@@ -485,7 +499,7 @@ static void last_commit_function(sqlite3_context *ctx, int n, sqlite3_value **v)
 
     (void)n;
     (void)v;
-    if (database_of(ctx) != NULL && last->txid != 0) {
+    if ((is_plain(ctx) || database_of(ctx) != NULL) && last->txid != 0) {
         snprintf(text, sizeof text, "%" PRIu64 ":%016" PRIx64, last->txid, last->id);
         sqlite3_result_text(ctx, text, -1, SQLITE_TRANSIENT);
     }
@@ -539,13 +553,16 @@ static void committed_function(sqlite3_context *ctx, int n, sqlite3_value **v)
     int code = FLO_UNKNOWN;
 
     (void)n;
+    if (token == NULL && is_plain(ctx)) {
+        return; /* flotilla_last_commit() is NULL there */
+    }
     if (!parse_token(token, (size_t)sqlite3_value_bytes(v[0]), &m.outcome.txid,
                      &m.outcome.commit_id)) {
         sqlite3_result_error(ctx, "flotilla_committed(token): the token must be a result of "
                                   "flotilla_last_commit()", -1);
         return;
     }
-    for (r = database_of(ctx); r != NULL && code == FLO_UNKNOWN; r = replicated_after(db, r)) {
+    for (r = is_plain(ctx) ? NULL : database_of(ctx); r != NULL && code == FLO_UNKNOWN; r = replicated_after(db, r)) {
         snprintf(m.outcome.db, sizeof m.outcome.db, "%s", r->db);
         code = call_result(ctx, r, &m, CALL_MS, text);
         if (code == FLO_OK) {

@@ -13,7 +13,9 @@
 
 #include <string.h>
 
+#include "ext/plain.h"
 #include "lib/directory/db_place.h"
+#include "lib/directory/required.h"
 #include "lib/replica/replica_xattr.h"
 #include "lib/format/wal.h"
 
@@ -139,6 +141,10 @@ static int join_schema(sqlite3 *db, const char *schema, char **error)
     struct replicated *r;
     int rc = SQLITE_OK;
 
+    if (plain_refuses(j.path)) {
+        *error = sqlite3_mprintf("flotilla: %s: " REQUIRED_REFUSAL, j.path);
+        return SQLITE_ERROR;
+    }
     (void)sqlite3_file_control(db, schema, SQLITE_FCNTL_FILE_POINTER, &f);
     if (j.path != NULL && has_to_join(f, j.path)) {
         rc = file_mutex_run(db, schema, f, take, &j);

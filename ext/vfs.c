@@ -19,6 +19,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "ext/plain.h"
 #include "lib/base/moment.h"
 #include "lib/replica/replica_xattr.h"
 #include "lib/directory/db_place.h"
@@ -120,6 +121,10 @@ static int hook_open(sqlite3_vfs *v, const char *path, sqlite3_file *f,
     if (path != NULL && (flags & SQLITE_OPEN_MAIN_DB) && replica_xattr_astray(path)) {
         f->pMethods = NULL;
         return run_refuse_open(path, VFS_ASTRAY);
+    }
+    if ((flags & SQLITE_OPEN_MAIN_DB) && plain_refuses(path)) {
+        f->pMethods = NULL;
+        return SQLITE_CANTOPEN;
     }
     if (flags & SQLITE_OPEN_SUPER_JOURNAL && flags & SQLITE_OPEN_CREATE) {
         joint_note_super_journal();

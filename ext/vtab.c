@@ -17,6 +17,7 @@
 
 #include "lib/base/error.h"
 #include "ext/lock/wait_limit.h"
+#include "ext/plain.h"
 
 #define TABLE_CLIENT 0 /* not asked of the daemon */
 #define TABLE_MS 5000
@@ -116,8 +117,7 @@ static int fetch_rows(struct vtab *v, struct vtab_cursor *c)
     int rc, code = SQLITE_OK;
 
     if (r == NULL) {
-        return set_error(v, sqlite3_mprintf("flotilla: no replicated database is "
-                                            "open on this connection"));
+        return plain_answers(v->db) ? SQLITE_OK : set_error(v, sqlite3_mprintf(PLAIN_NONE_REPLICATED));
     }
     sqlite3_mutex_enter(r->mutex);
     rc = table_fetch(r, v->table->number, &rows, v->table->n_columns);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "lib/dialect/library.h"
+#include "lib/directory/required.h"
 #include "version.h"
 #include "workers/changes/worker.h"
 #include "workers/kv/kv_table.h"
@@ -22,6 +23,7 @@ int main(int argc, char **argv)
     if (version == nullptr || strcmp(version, VERSION_WITH_COMMIT) != 0) {
         flag = ""; /* the two exchange structs that change between releases */
     }
+    unsetenv(REQUIRED_VARIABLE); /* it is meant for applications, which may share the daemon's environment */
     if (strcmp(flag, SQL_WORKER_FLAG) == 0) {
         return sql_worker_main(argc, argv, sqlite3_flotilla_init, kv_worker_serve);
     }

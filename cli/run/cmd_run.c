@@ -11,6 +11,7 @@
 #include "cli/base/own_node.h"
 #include "cli/base/process.h"
 #include "lib/base/sibling.h"
+#include "lib/directory/required.h"
 #include "ext/run/run.h"
 #include "cli/run/run.h"
 
@@ -228,6 +229,7 @@ int cmd_run(int argc, char **argv)
     int rc;
 
     if (argc == 5 && strcmp(argv[1], RUN_AGENT_OPTION) == 0) {
+        unsetenv(REQUIRED_VARIABLE); /* it moves plain files into the cluster */
         return run_agent(argv[2], argv[3], argv[4]);
     }
     rc = run_as_asked(argc, argv, &run);

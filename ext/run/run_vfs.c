@@ -1,11 +1,14 @@
 /* SQLite's other VFSs open files past vfs.c. What a program wrote through one of them would stay on
- * this node, or be undone. So under `flotilla run` they cannot write below a node's directory. */
+ * this node, or be undone. So under `flotilla run` they cannot write below a node's directory, nor can
+ * they where replication is required. */
 #include "ext/internal.h"
 
 #include <stdio.h>
 #include <unistd.h>
 
+#include "ext/plain.h"
 #include "lib/directory/db_place.h"
+#include "lib/directory/required.h"
 #include "lib/base/plain_text.h"
 
 static int (*unix_open)(sqlite3_vfs *, const char *, sqlite3_file *, int, int *);
@@ -47,10 +50,11 @@ static int guarded_open(sqlite3_vfs *v, const char *path, sqlite3_file *f, int f
 {
     if (is_to_be_replicated(path, flags)) {
         advise(path, "vfs", v->zName);
-        f->pMethods = NULL;
-        return SQLITE_CANTOPEN;
+    } else if ((flags & SQLITE_OPEN_MAIN_DB) == 0 || !plain_refuses(path)) {
+        return unix_open(v, path, f, flags, out_flags);
     }
-    return unix_open(v, path, f, flags, out_flags);
+    f->pMethods = NULL;
+    return SQLITE_CANTOPEN;
 }
 
 void run_guard_other_vfs(void)
@@ -58,7 +62,7 @@ void run_guard_other_vfs(void)
     static const char *const names[] = {"unix-none", "unix-dotfile", "unix-excl", "unix-flock"};
 
     registry_enter();
-    for (size_t i = 0; run_is_on() && i < sizeof names / sizeof *names; i++) {
+    for (size_t i = 0; (run_is_on() || replication_is_required()) && i < sizeof names / sizeof *names; i++) {
         sqlite3_vfs *v = sqlite3_vfs_find(names[i]);
 
         if (v != NULL && v != sqlite3_vfs_find(NULL) && v->xOpen != guarded_open) {

@@ -42,8 +42,7 @@ static void test_pass_through(void **state)
     ok(a, "PRAGMA journal_mode=WAL; INSERT INTO t VALUES(2); PRAGMA "
           "wal_checkpoint; PRAGMA journal_mode=MEMORY");
     assert_string_equal(text_of(a, "SELECT flotilla_position()"), "NULL");
-    assert_non_null(strstr(text_of(a, "SELECT flotilla_leader()"),
-                           "no replicated database"));
+    assert_string_equal(text_of(a, "SELECT flotilla_leader()"), "NULL");
     sqlite3_close(a);
     sqlite3_close(b);
     assert_int_equal(fake->connections, 0);

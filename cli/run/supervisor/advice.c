@@ -3,6 +3,7 @@
 #include <stdatomic.h>
 
 #include "cli/base/cli.h"
+#include "lib/directory/required.h"
 #include "lib/format/posfile.h"
 
 #define REMEMBERED 251
@@ -29,6 +30,7 @@ static const char *const texts[] = {
                          "or keep the file outside the node's directory",
     [ADVICE_RESERVED_NAME] = "its name is reserved for the files beside a database, so it is NOT "
                              "replicated until it gets another name",
+    [ADVICE_NOT_REPLICATED] = REQUIRED_REFUSAL,
     [ADVICE_REMOVED] = "the database was removed or replaced while the program had it open: the "
                        "program must open it again",
 };

@@ -20,6 +20,7 @@
 #include "lib/base/db_name.h"
 #include "lib/directory/db_place.h"
 #include "lib/format/posfile.h"
+#include "cli/run/file_op.h"
 #include "cli/run/supervisor/advice.h"
 #include "cli/run/supervisor/origin.h"
 #include "cli/run/supervisor/session.h"
@@ -169,6 +170,24 @@ static bool has_only_removed(const struct call *c, const char *db)
     int fd = call_find(c, db) < 0 ? call_find_beside(c, db, DELETED) : -1;
 
     return fd >= 0 && !call_may_write(c, fd);
+}
+
+/* A file without a header is judged by SQLite's flags and mode. If SQLite cannot open a file to write, it tries
+ * to read it. */
+bool names_refuses(char *file, const struct open_how *how)
+{
+    bool creates = (how->flags & (O_ACCMODE | O_CREAT)) == (O_RDWR | O_CREAT) && how->mode == SQLITE_MODE;
+    struct stat st;
+
+    if ((how->flags & (FLAGS_LOOKED_AT | O_NOFOLLOW)) != (O_CLOEXEC | O_NOFOLLOW) || db_side_file(file) > 0 ||
+        !file_resolve(file, false) || db_below_node(file) != NULL) {
+        return false;
+    }
+    if (lstat(file, &st) != 0 || (S_ISREG(st.st_mode) && st.st_size == 0) ? !creates : !names_is_database(file)) {
+        return false;
+    }
+    advise(file, ADVICE_NOT_REPLICATED);
+    return true;
 }
 
 /* What is bound to fail is left to the kernel. */

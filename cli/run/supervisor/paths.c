@@ -11,6 +11,7 @@
 #include "cli/base/cli.h"
 #include "lib/base/db_name.h"
 #include "lib/directory/db_place.h"
+#include "lib/directory/required.h"
 #include "cli/run/file_op.h"
 #include "cli/run/supervisor/session.h"
 #include "cli/run/supervisor/tether.h"
@@ -147,6 +148,9 @@ static int64_t serve_sqlite(struct call *c, const struct decoded *d)
     bool follows = opens && (d->how.flags & O_NOFOLLOW) == 0;
     char file[PATH_MAX];
 
+    if (d->op.verb == FILE_OPEN && replication_is_required() && join(&d->from, file) && names_refuses(file, &d->how)) {
+        return -EPERM;
+    }
     if (!opens && (d->op.verb != FILE_UNLINK || db_side_file(d->from.name) == 0)) {
         return GO_ON;
     }

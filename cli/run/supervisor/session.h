@@ -125,6 +125,10 @@ struct open_how;
 int64_t names_open(struct call *c, const char *file, const struct open_how *how);
 int64_t names_delete(struct call *c, char *file);
 
+/* Where replication is required: true, after a complaint, if SQLite opens a database outside a node's directory.
+ * file has PATH_MAX bytes, and is resolved. */
+bool names_refuses(char *file, const struct open_how *how);
+
 /* Does the node have this file in its care? Or is it at least SQLite's? */
 bool names_is_replica(const char *path);
 bool names_is_database(const char *path);

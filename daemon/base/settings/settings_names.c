@@ -17,7 +17,7 @@ static const char *const others[] = {
     "KILL_SECONDS",     "LEADER_KILLS",   "NODE_MODULES",  "PARTITION_SECONDS",
     "POWER_NAMESPACE",  "POWER_ROUNDS",   "ROLLOUTS",      "NODES",         "FORGET",
     "RUN",              "RUN_EXTENSION",  "RUN_FILTER",    "ARCHIVE_MODULES", "CHOSEN_EXTENSIONS",
-    "CHOSEN_LIBRARY",   "CHOSEN_WORKER",  "CHOSEN_VERSION",
+    "CHOSEN_LIBRARY",   "CHOSEN_WORKER",  "CHOSEN_VERSION", "REQUIRE_REPLICATION", "EXTENSION", "URL",
 };
 #define N_OTHERS (sizeof others / sizeof others[0])
 
