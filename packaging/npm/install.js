@@ -82,6 +82,7 @@ function compile(sources, output) {
   }
 }
 
+if (process.platform !== "linux") process.exit(0); // there is no extension; load() says so
 process.chdir(path.join(__dirname, "../.."));
 const sources = listSources();
 const installed = findInstalled();

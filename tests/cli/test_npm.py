@@ -183,7 +183,8 @@ class TestInstall(unittest.TestCase):
             files = {n.removeprefix("package/") for n in packed.getnames()}
         others = {f for f in files if not re.fullmatch(r"(lib|ext)/[\w/]+\.[ch]", f)}
         self.assertEqual(others, {"package.json", "README.md", "LICENSE", "build-aux/compiler", "packaging/npm/README.md",
-                                  "packaging/npm/index.js", "packaging/npm/index.d.ts", "packaging/npm/install.js"})
+                                  "packaging/npm/index.js", "packaging/npm/index.d.ts", "packaging/npm/install.js",
+                                  "packaging/npm/plain.js"})
         self.install(tarball())
         self.assertLess(tarball().stat().st_size, 300_000)
 
