@@ -17,7 +17,7 @@ from fixture import (CLI, OK, REFUSED, TIMEOUT, UNREACHABLE, USAGE, CliTest, com
                      wait_until)
 import suite  # fixture.py has put its folder on the path
 
-COMMANDS = ["cluster", "cluster start", "cluster stop", "cluster status", "cluster sync-status",
+COMMANDS = ["cluster", "cluster start", "cluster stop", "cluster run", "cluster status", "cluster sync-status",
             "cluster resync", "status", "sync-status", "resync", "verify", "watch", "member",
             "transfer", "drain", "drop", "backup", "import", "restore", "token", "program"]
 
