@@ -11,12 +11,14 @@
 
 #include "cli/base/cli.h"
 #include "cli/base/own_sqlite.h"
+#include "lib/directory/required.h"
 #include "lib/trust/invitation.h"
 #include "version.h"
 
 static const struct cli_command cluster_commands[] = {
     {"start", "start a cluster on this machine", cmd_cluster_start},
     {"stop", "stop it and keep its data", cmd_cluster_stop},
+    {"run", "run a program, such as tests, beside a throw-away node", cmd_cluster_run},
     {"status", "the same as 'flotilla status'", cmd_status},
     {"sync-status", "the same as 'flotilla sync-status'", cmd_sync_status},
     {"resync", "the same as 'flotilla resync'", cmd_resync},
@@ -96,6 +98,9 @@ static int dispatch(int argc, char **argv, const char *prefix,
     }
     for (; list->name != NULL; list++) {
         if (strcmp(word, list->name) == 0) {
+            if (list->run != cmd_run && list->run != cmd_cluster && list->run != cmd_cluster_run) {
+                unsetenv(REQUIRED_VARIABLE); /* it is for users' programs: import and backup need plain files */
+            }
             return list->run(argc - 1, argv + 1);
         }
     }

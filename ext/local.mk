@@ -9,7 +9,7 @@ sqliteext_PROGRAMS = ext/flotilla.so
 extension_sources = \
     ext/changes.c ext/checkpoint.c ext/checkpoint.h ext/flotilla.c ext/fold.c ext/fork.c ext/functions.c \
     ext/index.c ext/index.h ext/internal.h ext/join.c ext/options.c ext/page_check.c ext/page_check.h ext/registry.c \
-    ext/replicated.c ext/vfs.c ext/vtab.c ext/walfile.c \
+    ext/plain.c ext/plain.h ext/replicated.c ext/vfs.c ext/vtab.c ext/walfile.c \
     ext/commit/appends.c ext/commit/careful.c ext/commit/commit.c ext/commit/group_commit.c \
     ext/commit/joint.c ext/commit/joint.h ext/commit/last_commit.c ext/commit/note.c ext/commit/rerun.c \
     ext/commit/transaction.c ext/commit/transaction.h ext/commit/updates.c \

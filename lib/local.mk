@@ -21,7 +21,7 @@ core_sources = \
     lib/directory/db_place.c lib/directory/db_place.h lib/directory/home_record.c lib/directory/home_record.h \
     lib/directory/local_files.c lib/directory/local_files.h lib/directory/newfile.c lib/directory/newfile.h \
     lib/directory/nodefile.c lib/directory/nodefile.h lib/directory/read_page.c lib/directory/read_page.h \
-    lib/directory/reserve_mode.c lib/directory/reserve_mode.h \
+    lib/directory/required.h lib/directory/reserve_mode.c lib/directory/reserve_mode.h \
     lib/format/author.c lib/format/author.h \
     lib/format/cells.c lib/format/cells.h lib/format/commit_id.h lib/format/entry.c lib/format/entry.h \
     lib/format/entry_impl.h lib/format/parcel.c lib/format/parcel.h lib/format/permit.c lib/format/permit.h \

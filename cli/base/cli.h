@@ -32,6 +32,7 @@ extern const char *cli_program;
 
 int cmd_cluster_start(int argc, char **argv);
 int cmd_cluster_stop(int argc, char **argv);
+int cmd_cluster_run(int argc, char **argv);
 int cmd_init(int argc, char **argv);
 int cmd_fork(int argc, char **argv);
 int cmd_join(int argc, char **argv);

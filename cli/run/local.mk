@@ -4,6 +4,7 @@ file_op_sources = cli/run/file_op.c cli/run/file_op.h cli/run/file_op_spawn.c cl
     cli/run/read_pass.c cli/run/read_pass.h
 runner_sources = $(file_op_sources) \
     cli/run/agent.c cli/run/agent.h cli/run/agent_move.c cli/run/agent_node.c cli/run/catch_up.c cli/run/catch_up.h \
+    cli/run/cmd_cluster_run.c \
     cli/run/checker.c cli/run/checker.h cli/run/cmd_run.c cli/run/descendants.c cli/run/descendants.h \
     cli/run/input.c cli/run/input.h cli/run/keeper.c cli/run/keeper.h cli/run/reporter.c cli/run/reporter.h \
     cli/run/run.h cli/run/singleton.c \

@@ -85,6 +85,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_erased.py \
     tests/cluster/test_replaced_closed.py \
     tests/cluster/test_kv.py \
+    tests/cluster/test_laptop.py \
     tests/cluster/test_changes_random.py \
     tests/cluster/test_quiet.py \
     tests/cluster/test_checkpoint.py \

@@ -5,9 +5,9 @@
 #include "workers/sql/limits.h"
 
 #include <assert.h>
-#include <stdlib.h>
 #include <jansson.h>
 #include <stddef.h>
+#include <stdlib.h>
 
 #define VFS_NAME "flotilla-limits"
 #define BLOCK_WORDS 16000

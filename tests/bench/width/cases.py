@@ -234,6 +234,8 @@ def nodes(d: Database) -> Iterator[Case]:
     if d.name == "small":  # once a node has left, it fails with a warning
         yield Case("status", lambda: c.flotilla("status"),
                    lambda: run("curl", "-sf", *(f"http://:{c.token}@127.0.0.1:{c.port(n)}/status" for n in (1, 2, 3))), rounds=9)
+        yield Case("cluster run", lambda: run(c.cli, "cluster", "run", "--", "sqlite3", ":memory:", "SELECT 1"),
+                   lambda: run(c.daemon, "--version") + shell(":memory:", "SELECT 1"))
     yield Case(f"top, {d.name}", lambda: c.flotilla("top"),
                lambda: run("curl", "-sf", *(f"http://:{c.token}@127.0.0.1:{c.port(n)}/status" for n in (1, 2, 3))),
                before=lambda: d.commit(UPDATE), rounds=9)
