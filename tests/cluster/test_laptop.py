@@ -223,6 +223,17 @@ class TestRequired(harness.ClusterTest):
         succeed("undo", self.database, self.app(self.right, "SELECT 0 + flotilla_position()")[1][0][0], "--yes")
         succeed("backup", self.database, self.folder / "copy.db")
 
+    def test_an_archive_is_restored_through_plain_files(self):
+        archive = f"file://{self.folder}"
+        env = {"FLOTILLA_ARCHIVE": archive, "FLOTILLA_ARCHIVE_INTERVAL": "100"}
+        source = harness.Cluster(1, env)
+        self.addCleanup(source.stop)
+        for name in "first", "second":
+            self.app(source[1].db(name), WRITE)
+        wait_for("both to be restored", lambda: run(
+            harness.CLI, "restore", "--from", archive, "--yes", "--dir", self.cluster.dir, env=self.env
+        ).returncode == 0 and all(self.cluster[1].db(name).exists() for name in ("first", "second")))
+
 
 # Uses the node in each way that its environment offers.
 USER = """
@@ -241,6 +252,7 @@ class TestThrowAway(unittest.TestCase):
     def setUp(self):
         self.folder = new_folder()
         self.env = {"TMPDIR": str(self.folder)}
+        self.addCleanup(lambda: [os.kill(pid, signal.SIGKILL) for pid in self.processes()])
 
     def tearDown(self):
         wait_for("all processes to end", lambda: not self.processes())
