@@ -15,6 +15,7 @@ const FUNCTIONS = {
   flotilla_leader: () => null,
   flotilla_last_commit: () => null,
   flotilla_committed: () => null,
+  flotilla_label: () => null,
   flotilla_version: () => version,
   flotilla_resync: refuse,
   flotilla_drop: refuse,
