@@ -150,6 +150,18 @@ static int relist_if_rows_differ(struct differ *d, struct object *table)
     return table->is_relisted ? FLO_OK : rc;
 }
 
+/* True if the table was renamed, and another one has taken its name. With equal SQL, no event would tell of that.
+ * VACUUM moves tables too, but counts as one statement. */
+static bool has_left_name(const struct differ *d, const struct schema *next, const struct object *old)
+{
+    for (size_t i = 0; i < next->n && old->rowid != old->twin->rowid; i++) {
+        if (next->objects[i].rowid == old->rowid && next->objects[i].tree.root == old->tree.root) {
+            return d->sides[AFTER].schema_version - d->sides[BEFORE].schema_version > 1;
+        }
+    }
+    return false;
+}
+
 static int find_relisted(struct differ *d, struct schema *next, const struct differ_sink *sink)
 {
     int rc = FLO_OK;
@@ -160,7 +172,7 @@ static int find_relisted(struct differ *d, struct schema *next, const struct dif
         if (b->twin == NULL || b->tree.root == 0 || b->is_reset || !is_wanted(b, sink)) {
             continue;
         }
-        if (sink->keeps_copy && !is_wanted(b->twin, sink)) {
+        if ((sink->keeps_copy && !is_wanted(b->twin, sink)) || has_left_name(d, next, b->twin)) {
             b->is_relisted = true;
         } else if (has_other_column_names(b->twin, b)) {
             rc = relist_if_rows_differ(d, b);
