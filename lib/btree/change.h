@@ -31,6 +31,9 @@ struct row_value
     bool is_unsure; /* the row is older than the column, and SQLite's versions read its DEFAULT differently */
 };
 
+/* True if SQLite's versions read this DEFAULT differently in a record that lacks the column (layout.c). */
+bool row_default_is_unsure(const char *by_default, const char *type);
+
 /* VIRTUAL generated columns are left out, because they are not in the pages. */
 struct row_shape
 {

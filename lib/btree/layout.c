@@ -85,9 +85,9 @@ static bool has_real_affinity(const char *type)
     return strcasestr(type, "REAL") || strcasestr(type, "FLOA") || strcasestr(type, "DOUB");
 }
 
-/* True if SQLite's versions read this DEFAULT differently in a record that lacks the column. Older ones take 2.0 for
- * 2 and a long hexadecimal number for text, round twice, and give a TEXT column the integer of TRUE. */
-static bool is_unsure(const char *by_default, const char *type)
+/* Older versions take 2.0 for 2 and a long hexadecimal number for text, round twice, and give a TEXT column the
+ * integer of TRUE. */
+bool row_default_is_unsure(const char *by_default, const char *type)
 {
     const char *p = by_default + strspn(by_default, "( +"), *number = p + (*p == '-' || *p == '\'');
     const char *behind = number + strspn(number, "0123456789");
@@ -141,7 +141,7 @@ static int take_column(struct layout *l, sqlite3_stmt *q)
         return SQLITE_NOMEM;
     }
     l->columns[i].is_real = has_real_affinity(l->columns[i].type);
-    l->columns[i].missing.is_unsure = by_default != NULL && is_unsure(by_default, l->columns[i].type);
+    l->columns[i].missing.is_unsure = by_default != NULL && row_default_is_unsure(by_default, l->columns[i].type);
     return SQLITE_OK;
 }
 
