@@ -1,9 +1,9 @@
 # The flotilla command.
 
 undo_sources = cli/undo/computed.c cli/undo/conflicts.c cli/undo/download.c cli/undo/foreign.c \
-    cli/undo/ids.c cli/undo/merge.c cli/undo/moved.c cli/undo/order.c cli/undo/parents.c cli/undo/plan.c \
-    cli/undo/preview.c cli/undo/run.c \
-    cli/undo/script.c cli/undo/since.c cli/undo/spool.c cli/undo/sql.c cli/undo/table.c \
+    cli/undo/ids.c cli/undo/merge.c cli/undo/migrations.c cli/undo/moved.c cli/undo/order.c cli/undo/parents.c \
+    cli/undo/plan.c cli/undo/preview.c cli/undo/run.c \
+    cli/undo/script.c cli/undo/since.c cli/undo/spool.c cli/undo/sql.c cli/undo/successor.c cli/undo/table.c \
     cli/undo/values.c cli/undo/verify.c cli/undo/virtual.c
 
 bin_PROGRAMS += cli/flotilla
@@ -54,7 +54,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) $(undo_sources) \
     cli/verify/page_stream.c cli/verify/page_stream.h cli/verify/resync_from.c \
     cli/verify/verdicts.c cli/verify/verdicts.h cli/verify/verify_integrity.c cli/verify/verify_integrity.h \
     cli/verify/verify_nodes.c cli/verify/verify_nodes.h cli/verify/verify_show.c
-cli_flotilla_LDADD = cli/checker/libhistory.a lib/dialect/libdialect.a $(TRUST_LIBS) \
+cli_flotilla_LDADD = cli/checker/libhistory.a lib/btree/libbtree.a lib/dialect/libdialect.a $(TRUST_LIBS) \
     $(ARCHIVE_LIBS) $(JANSSON_LIBS) $(CONFIG_LIBS) $(CORE_LIBS) $(EDIT_LIBS) -lpthread
 
 # The unit as a string, for machines on which no package has installed it.
