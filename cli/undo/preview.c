@@ -56,9 +56,14 @@ static void show_row(struct undo *u, FILE *f, const struct undo_table *t, const 
 void undo_show_total(const struct undo *u, FILE *f, const char *heading)
 {
     json_t *tables = undo_summary(u);
+    size_t n_more = 0;
+
+    while (json_array_size(tables) > UNDO_ROWS_SHOWN + (n_more == 0)) {
+        n_more += json_array_remove(tables, json_array_size(tables) - 1) == 0;
+    }
     char *summary = format_summary(tables);
 
-    say(f, "%s: %s\n", heading, summary);
+    say(f, n_more > 0 ? "%s: %s; and %zu more tables\n" : "%s: %s\n", heading, summary, n_more);
     free(summary);
     json_decref(tables);
 }
