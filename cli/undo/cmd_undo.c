@@ -27,11 +27,11 @@ static const char usage[] =
     "Put the rows that transactions have changed back as they were. Later writes\n"
     "stay. It shows what it will do, asks, and writes one ordinary transaction, which\n"
     "can be undone too. It refuses if one of the rows has changed since, a constraint\n"
-    "would break, or the schema of their tables differs. Run it on a node's machine.\n"
+    "would break, or a later migration hides its values. Run it on a node's machine.\n"
     "\n"
     "  TXID             the transaction, or the first and last of a range;\n"
     "                   'flotilla history DB --table NAME' finds them\n"
-    "  --table NAME     undo only this table; up to 16 times\n"
+    "  --table NAME     undo only this table, by its old or new name; up to 16 times\n"
     "  --merge          restore only the columns that these transactions changed\n"
     "  --skip-conflicts undo the rows that can be undone, and list the others\n"
     "  --sql            change nothing, and print a script for the sqlite3 shell\n"
@@ -129,6 +129,7 @@ static void download(struct undo *u)
         undo_refuse(u, "%s has no transaction %llu: its last one is %llu", u->label, (unsigned long long)u->last,
                     (unsigned long long)newest);
     }
+    undo_read_migrations(u, newest);
     undo_download(u);
 }
 

@@ -167,6 +167,9 @@ void undo_settle_conflicts(struct undo *u)
 static void judge_table(struct undo *u, struct undo_table *t)
 {
     t->has_skipped_rows = false;
+    for (unsigned i = 0; i < t->stored.n; i++) {
+        undo_adopt_column(u, t, &t->stored.of[i]);
+    }
     if (!t->may_have_unchanged_rows) { /* else all rows have their masks */
         undo_find_mistaken_columns(u, t, "id IN (SELECT id FROM undo_writes)");
     }

@@ -31,7 +31,7 @@ static bool is_rowid_used(struct undo *u, const struct undo_table *t)
            undo_schema_mentions(u, t->target, "uses_rowid = 1");
 }
 
-static struct undo_table *add_table(struct undo *u, const char *name)
+static struct undo_table *add_table(struct undo *u, const char *name, const char *old_name, long long txid)
 {
     struct undo_table *t = must(calloc(1, sizeof *t));
 
@@ -47,7 +47,7 @@ static struct undo_table *add_table(struct undo *u, const char *name)
         t->kind = undo_includes(u, name) ? KIND_ORDINARY : KIND_EXCLUDED;
     }
     if (t->kind == KIND_ORDINARY) {
-        undo_compare_schema(u, name);
+        undo_compare_schema(u, name, undo_follow_table(u, t, old_name, txid) ? old_name : NULL);
         undo_read_columns(u, t);
         undo_find_computed(u, t);
     }
@@ -62,7 +62,7 @@ static struct undo_table *add_table(struct undo *u, const char *name)
 static void check_table_flags(struct undo *u)
 {
     for (unsigned i = 0; i < u->args->n_tables; i++) {
-        const char *name = u->args->tables[i];
+        const char *name = undo_chosen_table(u, i);
         const char *its_triggers = undo_text(u, "type = 'trigger' AND tbl_name = %Q COLLATE NOCASE", name);
 
         if (undo_number(undo_query(u, "SELECT count(*) FROM main.sqlite_schema WHERE type = 'table' "
@@ -80,29 +80,35 @@ static void check_table_flags(struct undo *u)
 
 /* ---- Events -------------------------------------------------------------------------------- */
 
-static void take_change(struct undo *u, const struct undo_change *c)
+static void take_change(struct undo *u, struct undo_change *c)
 {
-    const char *name = json_text(c->json, "table", "");
+    const char *old_name = json_text(c->json, "table", ""), *present = undo_present_name(u, old_name, c->txid);
+    const char *name = present != NULL ? present : old_name;
     struct undo_table *t = undo_find_table(u, name);
 
     if (strcmp(json_text(c->json, "op", ""), "schema") == 0) {
         const char *type = json_text(c->json, "type", "?");
 
         if (!is_sqlites(name) && undo_includes(u, name) && (u->args->n_tables == 0 || strcmp(type, "index") != 0)) {
-            undo_refuse(u, "transaction %lld changed the schema (%s %s), and only rows can be undone. --table chooses "
+            undo_refuse(u, "transaction %lld changed the schema (%s %s), and only rows can be undone. %s--table chooses "
                            "other tables, and backup.md shows how to get a dropped table back", c->txid, type,
-                        json_text(c->json, "name", "?"));
+                        json_text(c->json, "name", "?"),
+                        u->first < u->last ? "Undo the transactions after it first, and then those before it. " : "");
         }
         return;
     }
+    if (present == NULL && !is_sqlites(name) && undo_includes(u, name)) {
+        undo_refuse(u, "table %s has been dropped since: choose other tables with --table, or " UNDO_BY_HAND, name);
+    }
     if (t == NULL) {
-        t = add_table(u, name);
+        t = add_table(u, name, old_name, c->txid);
     }
     if (t->kind == KIND_SETTINGS && strcmp(json_text(c->json, "key.k", ""), "version") != 0) {
         undo_refuse(u, "the virtual table %s cannot be undone: transaction %lld changed its settings", t->owner, c->txid);
     }
     t->growth += (c->images[AFTER] != NULL) - (c->images[BEFORE] != NULL);
     if (t->spool[BEFORE] != NULL) {
+        undo_translate(u, c);
         undo_spool_change(u, t, c);
     }
 }
@@ -120,7 +126,7 @@ static int take_rows(void *data, json_t *event, const char *line)
                        "apart: include all of %llu..%llu, or none", first, txid, first, txid);
     }
     for (size_t i = 0; i < json_array_size(changes) && u->rc == CLI_OK; i++) {
-        const struct undo_change c = undo_change_of(event, json_array_get(changes, i));
+        struct undo_change c = undo_change_of(event, json_array_get(changes, i));
 
         take_change(u, &c);
     }

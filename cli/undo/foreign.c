@@ -75,7 +75,7 @@ void undo_find_references(struct undo *u)
             continue;
         }
         if (!u->args->allow_orphans) { /* the parent may have been dropped since */
-            undo_compare_schema(u, r.parent);
+            undo_compare_schema(u, r.parent, NULL);
         }
         free(r.from.of);
         free(r.to.of);

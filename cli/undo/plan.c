@@ -101,7 +101,7 @@ static void compare_stored_columns(struct undo *u, const struct undo_table *t)
     for (unsigned i = 0; i < t->stored.n && t->kind == KIND_ORDINARY; i++) {
         const struct undo_columns one = {&t->stored.of[i], 1};
 
-        if (undo_find_column(&t->written, one.of->name) == NULL) {
+        if (undo_find_column(&t->written, one.of->name) == NULL && undo_added_at(t, one.of->name) == 0) {
             undo_add_step(u, STEP_CHECK, t->name, undo_text(u,
                 "SELECT NULL, %s || ': this SQLite computes another value for %q than the row had; %q' AS reason\n"
                 "  FROM temp.%s s WHERE %s LIMIT 1", undo_row_name(u, t, "s.$s"), one.of->name,

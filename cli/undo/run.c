@@ -182,7 +182,12 @@ void undo_close(struct undo *u)
         free(u->references[i].from.of);
         free(u->references[i].to.of);
     }
+    for (struct undo_migration *m = u->migrations, *earlier; m != NULL; m = earlier) {
+        earlier = m->earlier;
+        free(m);
+    }
     json_decref(u->pool);
+    tdestroy(u->migrations_by_name, free);
     tdestroy(u->old_schema, free);
     tdestroy(u->tables_by_name, free);
     tdestroy(u->watched_by_name, free);

@@ -72,6 +72,7 @@ static void see_row(struct undo *u, struct undo_table *t, const struct undo_chan
     long long id = undo_find_row(u, t, c);
 
     see_index_entries(t, c, id != 0);
+    undo_see_fill(t, c);
     if (undo_lacks_key(t, c)) {
         count_twin(u, t, c->images[AFTER], 1);
         count_twin(u, t, c->images[BEFORE], -1);
@@ -87,24 +88,46 @@ static void see_row(struct undo *u, struct undo_table *t, const struct undo_chan
         t->is_verified = false; /* a skipped row may be back in */
     }
     for (unsigned i = t->has_hidden_rowid; i < t->stored.n && !c->is_relisted; i++) {
-        record_write(u, id, &t->stored.of[i], c);
+        if (c->txid != undo_added_at(t, t->stored.of[i].name)) {
+            record_write(u, id, &t->stored.of[i], c);
+        }
     }
 }
 
 /* ---- The stream ---------------------------------------------------------------------------- */
 
+/* True if the table was created in that transaction, and has proved to be the copy of an older one. */
+static bool is_copy(const struct undo *u, const struct undo_change *c)
+{
+    const struct undo_migration *m = json_is_null(json_at(c->json, "before")) ? u->migrations : NULL;
+
+    while (m != NULL && (m->arrived_at != c->txid || m->successors == NULL ||
+                         strcmp(m->name, json_text(c->json, "name", "")) != 0)) {
+        m = m->earlier;
+    }
+    return m != NULL;
+}
+
 static void see_change(struct reading *r, struct undo_change *c)
 {
-    const char *name = json_text(c->json, "table", "");
     struct undo *u = r->u;
+    const char *name = undo_present_name(u, json_text(c->json, "table", ""), c->txid);
     struct undo_table *t = undo_find_table(u, name);
 
+    if (name == NULL) {
+        return;
+    }
     if (strcmp(json_text(c->json, "op", ""), "schema") == 0) {
-        if (json_flag(c->json, "reset")) {
+        if (undo_is_of_table(c->json) && (uint64_t)c->txid > u->migrations_read_to &&
+            json_is_string(json_at(c->json, "before"))) {
+            undo_refuse(u, "the schema has changed meanwhile: run the undo again");
+        }
+        if (json_flag(c->json, "reset") || is_copy(u, c)) {
             json_object_set_new(r->altered_at, name, must(json_integer(c->txid)));
         }
         return;
     }
+    undo_translate(u, c);
     c->is_relisted = json_integer_value(json_object_get(r->altered_at, name)) == c->txid;
     if (undo_writes(t) && (uint64_t)c->txid > u->last) {
         see_row(u, t, c);
@@ -136,6 +159,14 @@ static int see_event(void *data, json_t *event, const char *line)
     return r->u->rc == CLI_OK ? CONSUMER_GO_ON : r->u->rc;
 }
 
+void undo_read_history(struct undo *u, struct consumer *c, uint64_t from, uint64_t to)
+{
+    consumer_set_range(c, from, to);
+    if (u->rc == CLI_OK && from < to && (u->rc = consumer_read(c)) != CLI_OK) {
+        complain("to find conflicts, undo needs the whole history since %s", undo_subject(u));
+    }
+}
+
 static void read_range(struct undo *u, const struct undo_columns *tables, uint64_t from, uint64_t to)
 {
     const char **names = must(calloc(tables->n + 1, sizeof *names));
@@ -151,21 +182,33 @@ static void read_range(struct undo *u, const struct undo_columns *tables, uint64
     c.n_tables = n_bytes <= FILTER_BYTES_MAX ? tables->n : 0;
     c.on_event = see_event;
     c.data = &r;
-    consumer_set_range(&c, from, to);
     undo_exec(u, "SAVEPOINT reading");
-    if (u->rc == CLI_OK && tables->n > 0 && from < to && (u->rc = consumer_read(&c)) != CLI_OK) {
-        complain("to find conflicts, undo needs the whole history since %s", undo_subject(u));
-    }
+    undo_read_history(u, &c, from, tables->n > 0 ? to : from);
     undo_exec(u, "RELEASE reading");
     json_decref(r.altered_at);
     free(names);
 }
 
-static void add_table(struct undo *u, struct undo_columns *tables, const char *name, bool only_changed)
+static void add_name(struct undo_columns *tables, const char *name)
 {
     if (tables->n * sizeof "&table=" <= FILTER_BYTES_MAX && /* else all are read anyway */
-        undo_find_column(tables, name) == NULL && (!only_changed || undo_find_table(u, name) != NULL)) {
+        undo_find_column(tables, name) == NULL) {
         undo_add_column(tables, (struct undo_column){.name = name});
+    }
+}
+
+/* Under all the names that it has had. */
+static void add_table(struct undo *u, struct undo_columns *tables, const char *name, bool only_changed)
+{
+    if (only_changed && undo_find_table(u, name) == NULL) {
+        return;
+    }
+    add_name(tables, name);
+    for (struct undo_migration *m = u->migrations; m != NULL; m = m->earlier) {
+        if (sqlite3_stricmp(undo_present_name(u, m->name, m->arrived_at), name) == 0) {
+            undo_compare_successor(u, m, m->hides_rows);
+            add_name(tables, m->old_name);
+        }
     }
 }
 

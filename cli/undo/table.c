@@ -127,6 +127,7 @@ void undo_table_close(struct undo_table *t)
     for (unsigned i = 0; i < t->n_indexes; i++) {
         free(t->indexes[i].inputs.of);
     }
+    json_decref(t->added);
     free(t->groups);
     free(t->indexes);
     free(t->stored.of);
@@ -150,34 +151,56 @@ bool undo_has_only_rowid(const struct undo_table *t)
     return t->has_hidden_rowid && t->key.of[0].place == 0;
 }
 
+const char *undo_chosen_table(const struct undo *u, unsigned i)
+{
+    const char *renamed = undo_present_name(u, u->args->tables[i], (long long)u->first - 1);
+
+    return renamed != NULL ? renamed : u->args->tables[i];
+}
+
 bool undo_includes(const struct undo *u, const char *table)
 {
     for (unsigned i = 0; i < u->args->n_tables; i++) {
-        if (sqlite3_stricmp(u->args->tables[i], table) == 0) {
+        if (sqlite3_stricmp(undo_chosen_table(u, i), table) == 0) {
             return true;
         }
     }
     return u->args->n_tables == 0;
 }
 
+/* RENAME rewrites the names in triggers. */
+static bool is_same_but_for_names(struct undo *u, const char *table, const char *then, const char *now)
+{
+    while (*then != '\0' && *now != '\0') {
+        const char *a = undo_next_token(u, &then), *b = undo_next_token(u, &now);
+
+        if (strcmp(a, b) != 0 && sqlite3_stricmp(undo_present_name(u, a, (long long)u->last), b) != 0 &&
+            sqlite3_stricmp(undo_present_column(u, table, a), b) != 0) {
+            return false;
+        }
+    }
+    return *then == *now;
+}
+
 /* Indexes may differ, because SQLite maintains and enforces them. A new trigger would miss the undo, and
  * whatever it maintains would be wrong from then on. */
-void undo_compare_schema(struct undo *u, const char *table)
+void undo_compare_schema(struct undo *u, const char *table, const char *old_name)
 {
+    const char *was = old_name != NULL ? old_name : table;
     json_t *now = undo_query(u, "SELECT type || ' ' || name, sql FROM undo_schema WHERE type IN "
-                                "('table', 'trigger') AND tbl_name = %Q", table);
-    json_t *then = must(json_object()), *events = undo_map_get(&u->old_schema, table), *v;
+                                "(%Q, 'trigger') AND tbl_name = %Q", old_name == NULL ? "table" : "", table);
+    json_t *then = must(json_object()), *events = undo_map_get(&u->old_schema, was), *v;
     const char *object;
     size_t i;
 
     json_array_foreach(events, i, v) {
         object = undo_text(u, "%s %s", json_text(v, "type", ""), json_text(v, "name", ""));
-        json_object_set(then, object, json_at(v, "after"));
+        json_object_set(then, object, old_name == NULL || !undo_is_of_table(v) ? json_at(v, "after") : NULL);
     }
     json_array_foreach(now, i, v) {
         json_t *sql = json_object_get(then, undo_cell(v, 0));
 
-        if (!json_equal(sql, json_array_get(v, 1))) {
+        if (sql == NULL || !is_same_but_for_names(u, was, json_text(sql, "", ""), undo_cell(v, 1))) {
             undo_refuse(u, "the schema of %s differs: %s has been %s since", table, undo_cell(v, 0),
                         sql != NULL ? "altered" : "created");
         }

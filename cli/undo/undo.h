@@ -1,5 +1,6 @@
 /* The parts of `flotilla undo`. The transactions that it takes back are the *mistake*.
  *
+ *   0. The migrations since the mistake are found, so that all changes can be read in the schema of today.
  *   1. The mistake's net changes are downloaded into temporary tables, the spool. A changed table N has
  *      undo_N_before and undo_N_after, with the columns id, c0, c1 … and no affinity. A row has the same id
  *      in both.
@@ -28,6 +29,7 @@
 #define UNDO_RIVALS 3
 #define UNDO_ADVICE \
     "use --sql, and run the script with the application's SQLite and extensions; or " DIALECT_ADVICE_FOR_COMMANDS
+#define UNDO_BY_HAND "copy the old rows by hand (backup.md)"
 
 /* What a connection needs for the plan, apart from the spool and disabled triggers. */
 #define UNDO_SETUP "PRAGMA foreign_keys = OFF;\nCREATE TEMP TABLE undo_orphans(orphan);\n"
@@ -91,6 +93,10 @@ struct undo_table
     unsigned n_groups, n_indexes;
     bool is_verified, is_in_doubt; /* see verify.c */
 
+    /* For each column that a migration has added: "added_at", the "fill" of older rows, the "n_rows" that got it, the
+     * "n_filled" that have left it since, and a "doubt" if the value cannot be told. */
+    json_t *added;
+
     const char *spool[2]; /* by enum image; NULL if its rows are not kept */
     const char *insert_sql[2], *delete_sql[2], *set_rowid_sql[2];
     long long n_rows[2], n_updated; /* as of undo_count */
@@ -99,6 +105,18 @@ struct undo_table
     long long deleted_at; /* the last transaction so far that deleted a row */
     bool may_have_moved_rows, has_skipped_rows, has_real_zero, has_unsure_values;
     bool may_have_unchanged_rows; /* that have ended as they began */
+};
+
+/* From a table to its successor; see migrations.c. */
+struct undo_migration
+{
+    struct undo_migration *earlier, *later; /* of any table; of one that has had the same name */
+    const char *old_name, *name;            /* name is NULL if there is no successor */
+    long long left_at, arrived_at;
+    bool is_guess;              /* no RENAME has put the successor in its place, so it may be an unrelated table */
+    bool hides_rows;            /* the history does not show which rows are new */
+    json_t *successors, *added; /* for each old column its new name, or null; and as in undo_table. NULL: unknown */
+    const char *doubt;          /* why the successor may be another table */
 };
 
 /* A foreign key from or to a table that is written. */
@@ -155,6 +173,9 @@ struct undo
     char *time;                       /* of the last transaction, for people; NULL until all of it has come */
     struct undo_table *tables, *last_table; /* that the mistake has changed */
     void *tables_by_name, *watched_by_name, *statements_by_sql; /* maps */
+    struct undo_migration *migrations; /* the newest first */
+    void *migrations_by_name;          /* a map: the oldest one of each old name */
+    uint64_t migrations_read_to;
     struct undo_reference *references;
     json_t *guesses;                  /* of what columns refer to (ids.c)… */
     struct undo_columns watched;      /* …and the names of those tables */
@@ -203,6 +224,7 @@ json_t *undo_value_of(sqlite3_stmt *row, int column);
 long long undo_digest(json_t *value);
 long long undo_row_digest(const struct undo_table *t, json_t *row); /* without its key */
 struct undo_change undo_change_of(json_t *event, json_t *change);
+bool undo_is_of_table(json_t *change); /* it creates, alters or drops a table that has rows */
 bool undo_sets_column(const struct undo_change *c, const char *name);
 
 /* ---- Tables (table.c) ---------------------------------------------------------------------- */
@@ -226,11 +248,13 @@ struct undo_table *undo_find_table(const struct undo *u, const char *name);
 bool undo_writes(const struct undo_table *t);
 bool undo_has_only_rowid(const struct undo_table *t); /* and no declared key */
 
-/* False if --table excludes it. */
+/* False if --table excludes the table that has this name today. */
 bool undo_includes(const struct undo *u, const char *table);
+const char *undo_chosen_table(const struct undo *u, unsigned i); /* the present name of that --table */
 
-/* Refuses unless the table and its triggers are as they were at the mistake. */
-void undo_compare_schema(struct undo *u, const char *table);
+/* Refuses unless the table and its triggers are as they were at the mistake. If it has been followed through
+ * migrations, old_name is its name at the mistake, and only the triggers count. */
+void undo_compare_schema(struct undo *u, const char *table, const char *old_name);
 
 /* True if the name occurs in a row of undo_schema that meets the condition. */
 bool undo_schema_mentions(struct undo *u, const char *name, const char *condition);
@@ -255,6 +279,25 @@ const char *undo_list_spooled(struct undo *u, const struct undo_table *t, const 
 bool undo_has_own_values(struct undo *u, const struct undo_table *t, const struct undo_columns *columns,
                          enum image image);
 
+/* ---- 0. Migrations (migrations.c) ---------------------------------------------------------- */
+
+void undo_read_migrations(struct undo *u, uint64_t newest);
+
+/* Of the table that had this name after that transaction; NULL if it is gone. */
+const char *undo_present_name(const struct undo *u, const char *name, long long txid);
+const char *undo_present_column(const struct undo *u, const char *table, const char *column); /* as of the mistake */
+
+/* Finds t's added columns, or refuses. False if it has had no migration. */
+bool undo_follow_table(struct undo *u, struct undo_table *t, const char *old_name, long long txid);
+long long undo_added_at(const struct undo_table *t, const char *column); /* 0: the mistake knew it */
+
+/* Gives the images the columns of today, as far as their table's migrations have been compared. */
+void undo_translate(const struct undo *u, struct undo_change *c);
+void undo_see_fill(const struct undo_table *t, const struct undo_change *c);
+void undo_adopt_column(struct undo *u, const struct undo_table *t, const struct undo_column *c);
+
+void undo_compare_successor(struct undo *u, struct undo_migration *m, bool must_be_same); /* successor.c */
+
 /* ---- 1. The mistake ------------------------------------------------------------------------ */
 
 /* download.c. The text is TXID or FIRST..LAST. */
@@ -272,6 +315,7 @@ long long undo_count(struct undo *u); /* returns the number of rows to undo */
 
 /* virtual.c: false unless t is a shadow table. Then it describes t, or refuses. */
 bool undo_describe_shadow(struct undo *u, struct undo_table *t);
+const char *undo_next_token(struct undo *u, const char **sql); /* without its quotes; moves on to the next one */
 
 void undo_find_computed(struct undo *u, struct undo_table *t);              /* computed.c */
 void undo_find_mistaken_columns(struct undo *u, const struct undo_table *t, const char *condition); /* merge.c */
@@ -281,6 +325,7 @@ void undo_find_references(struct undo *u);                                   /* 
 
 /* since.c: reads on, up to that transaction. */
 void undo_read_since(struct undo *u, uint64_t txid);
+void undo_read_history(struct undo *u, struct consumer *c, uint64_t from, uint64_t to);
 
 /* parents.c */
 void undo_watch_parents(struct undo *u);
@@ -318,6 +363,7 @@ void undo_collect_guesses(struct undo *u);                   /* ids.c */
 
 /* verify.c: refuses unless this SQLite writes the indexes as the application's does. A script gets a note. */
 void undo_verify_indexes(struct undo *u);
+const char *undo_open_past(struct undo *u, struct undo *past, uint64_t txid); /* returns why not, or NULL */
 const char *undo_select_findings(struct undo *u, const struct undo_table *t, const char *schema);
 
 /* order.c. `rows` selects the index's inputs under their names in the spool. */

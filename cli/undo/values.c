@@ -167,6 +167,13 @@ struct undo_change undo_change_of(json_t *event, json_t *change)
                                 .is_repair = json_object_get(event, "schema_version") != NULL};
 }
 
+bool undo_is_of_table(json_t *change)
+{
+    const char *sql = json_text(change, "before", json_text(change, "after", ""));
+
+    return sqlite3_strglob("CREATE TABLE *", sql) == 0;
+}
+
 bool undo_sets_column(const struct undo_change *c, const char *name)
 {
     return c->images[AFTER] != NULL &&

@@ -59,15 +59,15 @@ static const char *check_integrity(struct undo *u, const struct undo_table *t)
     return finding[0] != '\0' ? undo_text(u, "%s", finding) : NULL;
 }
 
-static const char *open_past(struct undo *u, struct undo *past)
+const char *undo_open_past(struct undo *u, struct undo *past, uint64_t txid)
 {
     char path[DB_PATH_BYTES], why[LIBRARY_WHY_BYTES];
 
     if (past->db != NULL) {
         return NULL;
     }
-    if (!query(u->db, undo_text(u, "SELECT flotilla_at(%llu)", (unsigned long long)u->first - 1), path, sizeof path)) {
-        return undo_text(u, "this node cannot show the database before the mistake: %s", sqlite3_errmsg(u->db));
+    if (!query(u->db, undo_text(u, "SELECT flotilla_at(%llu)", (unsigned long long)txid), path, sizeof path)) {
+        return undo_text(u, "this node cannot show the database as it was: %s", sqlite3_errmsg(u->db));
     }
     if (sqlite3_open_v2(path, &past->db, SQLITE_OPEN_READONLY, NULL) == SQLITE_OK && !library_extend(past->db, why)) {
         return undo_text(u, "%s", why);
@@ -89,7 +89,7 @@ static const char *check_entries(struct undo *u, struct undo *past, struct undo_
         struct undo_index *index = &t->indexes[i];
 
         index->gets_old_entries = undo_has_own_values(u, t, &index->inputs, BEFORE);
-        if (!index->gets_old_entries || (doubt = open_past(u, past)) != NULL || has_index(past, index)) {
+        if (!index->gets_old_entries || (doubt = undo_open_past(u, past, u->first - 1)) != NULL || has_index(past, index)) {
             continue;
         }
         index->has_new_entries = true;
@@ -128,7 +128,7 @@ static const char *check_order(struct undo *u, struct undo *past, const struct u
             continue;
         }
         *is_out = (rules_out(u, t, index, rival, -1) && (was_just_checked || check_integrity(u, t) == NULL)) ||
-                  (open_past(u, past) == NULL && rules_out(past, t, index, rival, -1));
+                  (undo_open_past(u, past, u->first - 1) == NULL && rules_out(past, t, index, rival, -1));
         if (!*is_out) {
             return undo_text(u, "the order in index %s depends on whether the application replaces NOCASE", index->name);
         }

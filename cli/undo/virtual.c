@@ -26,8 +26,7 @@ static bool is(const char *a, const char *b)
 
 /* ---- CREATE VIRTUAL TABLE ------------------------------------------------------------------ */
 
-/* Without its quotes. *sql is at a token, and moves to the next one. */
-static const char *next_token(struct undo *u, const char **sql)
+const char *undo_next_token(struct undo *u, const char **sql)
 {
     const char *end = sql_token_end(*sql), *token;
     char quote = sql_token_quote(*sql), *text = must(calloc((size_t)(end - *sql) + 1, 1)), *out = text;
@@ -50,7 +49,7 @@ static struct virtual_table parse(struct undo *u, json_t *row)
     const char *sql = undo_cell(row, 1);
 
     for (unsigned i = 0; *sql != '\0'; i++) {
-        const char *token = next_token(u, &sql), *value;
+        const char *token = undo_next_token(u, &sql), *value;
         int n = (int)strlen(token);
 
         if (i == MODULE_AT) {
@@ -60,7 +59,7 @@ static struct virtual_table parse(struct undo *u, json_t *row)
             continue;
         }
         sql = sql_skip(sql + 1);
-        value = strchr(",)", *sql) != NULL ? "" : next_token(u, &sql);
+        value = strchr(",)", *sql) != NULL ? "" : undo_next_token(u, &sql);
         if (sqlite3_strnicmp(token, "content", n) == 0) { /* FTS5 accepts abbreviations */
             v.content = value;
         } else if (sqlite3_strnicmp(token, "content_rowid", n) == 0) {
@@ -116,7 +115,7 @@ static void set_owner(struct undo *u, struct undo_table *t, const struct virtual
         return;
     }
     t->kind = KIND_DERIVED;
-    undo_compare_schema(u, v->name);
+    undo_compare_schema(u, v->name, NULL);
     if (!is(v->module, "fts5") && !is(v->module, "fts4") && !is(v->module, "fts3")) {
         refuse(u, v, undo_text(u, "the transaction changed %s, which only that module may write", t->name));
     } else if (is(v->content, "") || v->compress != NULL) {

@@ -188,6 +188,11 @@ class TestUndo(UndoTest):
         self.assertEqual(self.cluster.cli(*command[1:], "--yes").returncode, 0)
         self.assertEqual(len(self.content()["note"]), 2)
 
+    def test_the_total_names_only_changed_tables_and_stays_short(self):
+        self.commit(*(f"CREATE TABLE t{i} AS SELECT 0 AS x" for i in range(13)))
+        said = self.cli(self.commit(*(f"UPDATE t{i} SET x = {i}" for i in range(13))), code=1).stderr
+        self.assertRegex(said, r"In all: t1: 1 updated; .* t10: 1 updated; and 2 more tables\n")
+
     def test_wrong_arguments(self):
         self.commit(*NOTES)
         for words in [], ["0"], ["1x"], ["9" * 30], ["3..2"], ["0..2"], ["2.."], ["1...2"], [1, "--sql", "-o", "json"]:
@@ -432,13 +437,14 @@ class TestUndo(UndoTest):
         self.commit(*NOTES)
         txid = self.commit("DELETE FROM note")
         for change, back, reason in [
-                ("ALTER TABLE note ADD more", "ALTER TABLE note DROP more", "table note has been altered"),
                 ("CREATE TRIGGER t INSERT ON NOTE BEGIN SELECT 1; END", "DROP TRIGGER t", "t has been created"),
                 ("DROP TABLE note", NOTES[0], "table note has been dropped")]:
             other = self.commit(change)
             self.assert_refuses(other, "changed the schema", f"--at {other - 1} --as NEW")
             self.assert_refuses(txid, reason)
             self.commit(back)
+        self.commit("ALTER TABLE note ADD more")
+        self.commit("ALTER TABLE note DROP more")
         self.commit("CREATE TABLE other(x)", "CREATE INDEX i ON note(text)")
         self.undo(txid)
 
@@ -506,7 +512,7 @@ class TestUndo(UndoTest):
         txid = self.commit("DELETE FROM note")
         group = line(txid, first_txid=str(txid - 1))
         status = {**self.cluster[1].http("/status")[1], "last_applied": 1 << 60}
-        node = stand_in(self, [(200, group)] * 3, status=status)
+        node = stand_in(self, [(200, group)] * 4, status=status)
         self.assertIn("together", self.cli(txid, "--yes", "--nodes", node.url, code=1).stderr)
 
 

@@ -107,8 +107,10 @@ static char *download(uint64_t first, uint64_t last, uint8_t options)
     size_t size;
     FILE *f = must(open_memstream(&shown, &size));
 
-    next_part = PART_SNAPSHOT;
     make_database(&u);
+    next_part = PART_SINCE;
+    undo_read_migrations(&u, last + 1);
+    next_part = PART_SNAPSHOT;
     undo_download(&u);
     if (u.rc == CLI_OK) {
         undo_preview(&u, f);
