@@ -44,6 +44,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_returning.py \
     tests/cluster/test_zero_downtime.py \
     tests/cluster/test_undo_late.py \
+    tests/cluster/test_undo_migrated.py \
     tests/cluster/test_run_local_files.py \
     tests/cluster/test_roles.py \
     tests/cluster/test_tenants.py \
@@ -178,7 +179,7 @@ cluster_tests = $(patsubst %,tests/cluster/test_%.py,$(1))
 # fault proxy, the workers for SQL and for changes, the watchdog, the archiver, `run`, the other commands.
 PROGRAM_TESTS = $(call cluster_tests,resync guest group joint \
     outcomes hrana kv changes changes_sql changes_filter watchdog archive s3 run_calls run_others singleton \
-    join removal purge erased archive_keys fork undo undo_late prompt rewind) tests/cli/test_load.py
+    join removal purge erased archive_keys fork undo undo_late undo_migrated prompt rewind) tests/cli/test_load.py
 OTHER_CLUSTER_TESTS = $(filter-out $(PROGRAM_TESTS),$(CLI_TESTS) $(CLUSTER_TESTS))
 # They restart daemons or keep them busy, and suspend none for long.
 SHIPPED_TESTS = $(call cluster_tests,zero_downtime replication limits lifecycle kv)

@@ -242,12 +242,14 @@ def nodes(d: Database) -> Iterator[Case]:
     yield Case(f"join, {d.name}", c.join, lambda: run(c.daemon, "--version") + copy(d.seed), after=c.leave)
 
 
-def undo(d: Database, name: str, mistake: str, opposite: str, pause_s: float = 0) -> Case:
+def undo(d: Database, name: str, mistake: str, opposite: str, pause_s: float = 0, later: tuple[str, ...] = ()) -> Case:
     txids: list[int] = []
 
     def make_mistake() -> None:
         write("script", opposite)
         txids.append(d.commit(mistake))
+        for migration in later:
+            d.commit(migration)
         time.sleep(pause_s)
 
     return Case(f"undo of {name}", lambda: d.cluster.flotilla("undo", d.name, txids.pop(), "--yes"),
@@ -279,6 +281,8 @@ def history(d: Database) -> Iterator[Case]:
                lambda: run("cp", d.seed, "plain-copy.db") + shell("plain-copy.db", QUERY), rounds=1)
     yield undo(d, f"all rows, {d.name}", UPDATE, "UPDATE t SET n = n - 1", RECORDED_S)
     yield undo(d, f"one row, {d.name}", f"{UPDATE} WHERE id = 2", "UPDATE t SET n = n - 1 WHERE id = 2")
+    yield undo(d, f"one row after two migrations, {d.name}", f"{UPDATE} WHERE id = 2", "UPDATE t SET n = n - 1 WHERE id = 2",
+               later=["ALTER TABLE t RENAME n TO m", "ALTER TABLE t RENAME m TO n"])
     yield dataclasses.replace(case("restore --at", lambda: ["restore", d.name, "--at", past()[0], "--yes"], lambda: restore_plain(d)),
                               before=lambda: (past(), d.commit(UPDATE)))
 
