@@ -220,6 +220,11 @@ static struct sql_service
     unsigned n_jobs;
 } service;
 
+const char *sql_caller(const struct sql_service *, uint32_t)
+{
+    return NULL;
+}
+
 uint64_t sql_body_max(const struct sql_service *kv)
 {
     REQUIRE(kv == &service);
@@ -503,6 +508,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         node.loop = uv_default_loop();
         node.catalog = &no_databases;
         node.config = &no_settings;
+        node.top = &no_writers;
         node.sql[ROLE_READ] = node.sql[ROLE_WRITE] = node.sql[ROLE_ADMIN] = &service;
         REQUIRE(mhd != NULL);
     }

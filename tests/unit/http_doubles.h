@@ -17,9 +17,11 @@
 #include "daemon/members/proposal.h"
 #include "daemon/programs/programs.h"
 #include "daemon/writers/lease.h"
+#include "daemon/writers/top.h"
 
 static struct catalog no_databases;
 static struct config no_settings;
+static struct top no_writers;
 
 int config_check(const struct node *n, const char *key, const char *value, char why[SETTINGS_WHY_BYTES])
 {
@@ -51,6 +53,11 @@ bool db_status_is_sick(const struct node *n, const struct db_row *row)
 bool lease_has_clients(const struct db *db)
 {
     (void)db;
+    abort();
+}
+
+void top_visit(struct db *, void (*)(void *, const struct db *, const struct hold *), void *)
+{
     abort();
 }
 

@@ -478,6 +478,7 @@ static int setup(void **state)
     fake_healthy();
     node.catalog = &no_databases;
     node.config = &no_settings;
+    node.top = &no_writers;
     node.settings.read = READ_LOCAL; /* it has no cluster to ask */
     memset(&store, 0, sizeof store);
     store.loop = &f->loop;
