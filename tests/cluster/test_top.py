@@ -70,11 +70,11 @@ class TestTop(TopTest):
                 started = time.monotonic()
                 for sql in *begin, *(["BEGIN"] if end else []), SECRET:
                     holder.sql(sql)
-                time.sleep(0.5)
+                by = self.name(self.leader, holder)
+                wait_for("half a second", lambda by=by: self.find("now", by, state="holds")["ms"] >= 500)
                 holder.sql(end) if end else holder.kill()
                 busy.receive()
-                by = f"node {self.leader.id}, python3, pid {holder.process.pid}"
-                self.assertTrue(400 <= self.find("longest", by, statement=SHAPE)["ms"] <= (time.monotonic() - started) * 1000)
+                self.assertTrue(500 <= self.find("longest", by, statement=SHAPE)["ms"] <= (time.monotonic() - started) * 1000)
         report = json.dumps(self.top())
         self.assertEqual(("secret" in report, "4711," in report), (False, False))
 
@@ -110,12 +110,12 @@ class TestTop(TopTest):
         for node in self.cluster.followers():
             node.kill(signal.SIGSTOP)
         c.send("sql", "main", "COMMIT")
-        time.sleep(0.4)
+        time.sleep(1)
         self.revive()
         c.receive()
         row = next(row for row in self.top(self.database)["commits"] if row["node_id"] == 2)
         self.assertEqual((row["minute"]["commits"], row["hour"]["commits"]), (1, 1))
-        self.assertGreaterEqual(row["hour"]["replication_ms"], 300)
+        self.assertGreater(row["hour"]["replication_ms"], 10 * row["hour"]["queue_ms"] + 100, row)
 
     def test_a_guest_is_seen_and_its_node_is_missed(self):
         guest = self.client(self.one)
