@@ -1,12 +1,15 @@
 #!/usr/bin/python3
 """The page at "/", in a real browser: what it shows while nodes die, and who may see it."""
+import datetime
 import http.server
+import itertools
 import json
 import signal
 import subprocess
 import threading
 import unittest
 import urllib.error
+import urllib.parse
 import urllib.request
 
 import browser
@@ -67,7 +70,7 @@ class Liar(http.server.ThreadingHTTPServer):
     def __init__(self, node, change):
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_GET(self):
-                status, headers, text = get(node, self.path[1:])
+                status, headers, text = get(node, self.path[1:], X_Flotilla_Confirm_End="yes")
                 if "json" in headers["Content-Type"]:
                     documents = [json.loads(t) for t in (text.splitlines() if "/changes" in self.path else [text])]
                     for document in documents:
@@ -197,7 +200,7 @@ class TestPage(PageTest):
         leader.start()
         self.wait_text("#summary", "1 more node may fail")
         self.assertTrue(self.browser.run("window.stays"))
-        self.assertEqual([u for u in self.browser.requests if not u.startswith(url_of(node))], [])
+        self.assertEqual([u for u in self.browser.requests if not u.startswith((url_of(node), "data:"))], [])
         self.assertEqual(self.browser.errors, [])
 
     def test_without_a_majority_it_says_what_to_do(self):
@@ -277,10 +280,10 @@ class TestPage(PageTest):
         controls = self.browser.run(CONTROLS)
         self.assertLess({"pause", url_of(self.cluster[2]), "search", "by-size", self.database, "show"}, set(controls))
         reached = []
-        for _ in controls:
+        while controls[-1] not in reached and len(reached) < 2 * len(controls):
             self.browser.press("Tab")
             reached.append(self.browser.run(FOCUSED))
-        self.assertEqual(reached, controls)
+        self.assertEqual([c for c, _ in itertools.groupby(reached)], controls)  # a time has several fields
         self.browser.run("document.getElementById('pause').focus()")
         self.browser.press("Enter")
         self.wait_text("#clock", "paused")
@@ -340,9 +343,14 @@ class TestToken(PageTest):
         self.assertLessEqual(self.browser.run(WIDTH), 360)
         self.assertEqual(self.browser.text("#cluster"), "")
         self.assertEqual(get(node, "events", X_Forwarded_For="192.0.2.1")[0], 401)
-        self.browser.type("monitor.wrong.0.token")  # the field has the focus
-        self.browser.press("Enter")
-        self.wait_text("#token-error", "that token was not made for this cluster")
+        for wrong, why in ("monitor.wrong.0.token", "was not made for this cluster"), ("a b", "That is not a token"):
+            self.browser.type(wrong)  # the field has the focus
+            self.browser.press("Enter")
+            self.wait_text("#token-error", why)
+            rounds = self.browser.requests.count(f"{url_of(node)}status")
+            wait_for("two more rounds", lambda: self.assertIn(why, self.browser.text("#token-error")) or
+                     self.browser.requests.count(f"{url_of(node)}status") >= rounds + 2)
+        self.browser.run("document.getElementById('token').select()")
         token = self.cluster.cli("token", "monitor", "page").stdout.strip()
         self.browser.type(token)
         self.browser.press("Enter")
@@ -364,6 +372,30 @@ class TestTransactions(PageTest):
         self.browser.type(text)
         self.browser.press("Enter")
 
+    def show(self, table="", url=None):
+        self.browser.open(url or url_of(self.cluster[1]), width=360)
+        self.wait_text("#transactions", "Show")
+        self.browser.run(f"document.getElementById('table').value = {json.dumps(table)}")
+        self.enter("chosen", self.database)
+
+    def click(self, selector):
+        self.browser.run(f"document.querySelector({json.dumps(selector)}).click()")
+
+    def listed(self):
+        return self.browser.run("[...document.querySelectorAll('#transaction-rows li > p > b')].map(b => +b.innerText)")
+
+    def undo_the_newest(self):
+        """Copies its command, and runs it in a directory from which no node can be found."""
+        self.wait_text("#transaction-rows li", "flotilla undo")
+        self.browser.run("document.addEventListener('copy', () => window.copied = `${getSelection()}`);"
+                         "document.querySelector('#transaction-rows button').focus()")
+        self.browser.press("Enter")
+        command = self.browser.run("window.copied")
+        self.assertTrue(command.isprintable(), command)
+        done = subprocess.run(["bash", "-c", f'flotilla() {{ "$0" "$@" --yes; }}; {command}', harness.CLI], cwd="/", text=True,
+                              capture_output=True, env=harness.child_environment(), timeout=60 * harness.SLOWNESS)
+        self.assertEqual(done.returncode, 0, command + done.stderr)
+
     def test_the_copied_command_undoes_a_mistake(self):
         def questions():
             return len([u for u in self.browser.requests if "/_db/" in u])
@@ -375,21 +407,85 @@ class TestTransactions(PageTest):
         self.browser.open(url_of(self.cluster[1]), width=360)
         self.wait_text("#database-rows button", self.database)
         self.assertEqual(questions(), 0)
-        self.browser.run("document.querySelector('#database-rows button').click()")
+        self.click("#database-rows button")
         self.wait_text("#transaction-rows li", "34", "t: 25 deleted")
         self.wait_text("#transaction-rows li:nth-child(2)", f"{HTML}: schema changed", "No undo")
         self.assertEqual(self.browser.text("#transaction-rows").count("flotilla undo"), 19)
         self.assertLessEqual(self.browser.run(WIDTH), 360)
-        self.browser.run("document.addEventListener('copy', () => window.copied = `${getSelection()}`)")
-        self.browser.press("Tab")
-        self.browser.press("Enter")
-        subprocess.run(self.browser.run("window.copied").replace("flotilla undo", f"{harness.CLI} undo --yes"), shell=True,
-                       check=True, cwd=self.cluster.base, env=harness.child_environment(), timeout=60 * harness.SLOWNESS)
+        asked = questions()
+        self.undo_the_newest()
         self.wait_text("#database-rows td:nth-child(3)", "35")
-        self.assertEqual(questions(), 2)
-        self.browser.run("document.getElementById('show').click()")
+        self.assertEqual(questions(), asked)
+        self.click("#show")
         self.wait_text("#transaction-rows li", "t: 25 created")
         self.assertEqual(self.browser.errors, [])
+
+    def test_the_command_means_the_database_that_is_shown(self):
+        self.database = "twin"
+        self.write(1)
+        self.database = "twin.db"
+        self.write(1)
+        self.show()
+        self.undo_the_newest()
+        self.assertEqual([self.client(1, name).one("SELECT count(*) FROM t") for name in ("twin", "twin.db")], [5, 4])
+
+    def test_rows_are_undone_beside_a_change_of_the_schema(self):
+        odd = "-it's  $(id) `id`\r\n\x1b\xa0é"
+        client = self.client(1)
+        for sql in (f'CREATE TABLE "{odd}"(x)', "CREATE TABLE indexed_(x)", "CREATE TABLE altered(x)",
+                    "CREATE VIRTUAL TABLE search USING fts5(x)", "BEGIN",
+                    *(f'INSERT INTO "{name}" VALUES (1)' for name in (odd, "indexed_", "altered", "search")),
+                    "CREATE INDEX i ON indexed_(x)", "ALTER TABLE altered ADD y", "PRAGMA user_version = 2", "COMMIT"):
+            client.sql(sql)
+        self.show()
+        self.undo_the_newest()
+        self.assertEqual([client.one(f'SELECT count(*) FROM "{name}"') for name in (odd, "indexed_", "search", "altered")],
+                         [0, 0, 0, 1])
+
+    def test_older_ones_are_found_by_paging_by_table_and_by_time(self):
+        client = self.client(1)
+        for sql in "CREATE TABLE t(x)", "CREATE TABLE rare(x)", "BEGIN", "INSERT INTO rare VALUES (1)", \
+                   "INSERT INTO t VALUES (1)", "COMMIT":
+            client.sql(sql)
+        self.write(1, rows=101)
+        self.show()
+        for oldest in 86, 66, 46, 26, 6, 1:
+            wait_for(f"those back to {oldest}", lambda: self.listed() == list(range(105, oldest - 1, -1)), 30)
+            self.click("#older")
+        self.wait_text("#transactions-note", "no older transactions")
+        self.show("RARE")
+        self.wait_text("#transaction-rows li", "rare: 1 created", "t: 1 created")  # an undo would change both
+        self.assertEqual(self.listed(), [4, 3])
+        self.show("typo")
+        self.wait_text("#transactions-note", "no transactions", "that changed typo")
+        # A time is read in the zone in which times are shown.
+        self.browser.call("Emulation.setTimezoneOverride", timezoneId="Asia/Tokyo")
+        time = json.loads(get(self.cluster[1], f"_db/{self.database}/changes?from=49&to=50")[2])["time"]
+        local = datetime.datetime.fromisoformat(time) + datetime.timedelta(hours=9, milliseconds=1)
+        self.browser.run(f"""const until = document.getElementById('until'); until.step = 'any';
+                             until.value = '{local.isoformat()[:23]}'; document.getElementById('table').value = ''""")
+        self.click("#show")
+        self.wait_text("#transaction-rows", f"{local - datetime.timedelta(milliseconds=1):%H:%M:%S} GMT+9")
+        self.assertIn(self.listed()[0], range(50, 60))
+        self.assertEqual(self.browser.errors, [])
+
+    def test_rows_and_writers_stay_text(self):
+        def sign(path, event):
+            event.update(by=f"node 1, {HTML}", label=HTML)
+        client = self.client(1)
+        client.sql(f'CREATE TABLE t(id INTEGER PRIMARY KEY, "{HTML}", big, bytes, real)')
+        client.sql("WITH RECURSIVE n(i) AS (SELECT 1 UNION SELECT i + 1 FROM n LIMIT 3000) "
+                   "INSERT INTO t SELECT i, ?, 9007199254740993, x'00ff', 2.0 FROM n", HTML)
+        client.sql(f'UPDATE t SET "{HTML}" = NULL WHERE id = 7')
+        with Liar(self.cluster[1], sign) as liar:
+            self.show(url=f"http://127.0.0.1:{liar.server_port}/")
+            self.wait_text("#transaction-rows li", f"by node 1, {HTML}", f"label: {HTML}")
+            for i, words in enumerate([[f"updated\t7\t'{HTML}' → NULL\t9007199254740993\tx'00ff'\t2.0"],
+                                       ["created\t50\t", "and 2,950 more"], ["CREATE TABLE t(id"]], 1):
+                self.click(f"#transaction-rows li:nth-child({i}) summary")
+                self.wait_text(f"#transaction-rows li:nth-child({i}) details", HTML, *words)
+        self.assertEqual(self.browser.run("document.querySelectorAll('main img, main b b, td b').length"), 0)
+        self.assertLessEqual(self.browser.run(WIDTH), 360)
 
     def test_a_group_of_an_older_release_has_no_command(self):
         def group(path, event):
@@ -397,9 +493,7 @@ class TestTransactions(PageTest):
                 event["first_txid"] = "1"
         self.write(1, rows=1)
         with Liar(self.cluster[1], group) as liar:
-            self.browser.open(f"http://127.0.0.1:{liar.server_port}/")
-            self.wait_text("#transactions", "Show")
-            self.enter("chosen", self.database)
+            self.show(url=f"http://127.0.0.1:{liar.server_port}/")
             self.wait_text("#transaction-rows li", "1–3", "t: 1 created", "No undo: an older release")
 
     def test_a_short_history_shows_what_it_has(self):
@@ -409,15 +503,14 @@ class TestTransactions(PageTest):
         (node.dir / "flotilla.history/databases").rename(self.cluster.base / "lost")
         wait_for("a new copy", lambda: node.http(f"/_db/{self.database}/history", limit=60)[1].get("stretches"), 60)
         self.client(1).sql("DELETE FROM t")
-        self.browser.open(url_of(node))
-        self.wait_text("#transactions", "Show")
-        self.enter("chosen", self.database)
+        self.show()
         self.wait_text("#transaction-rows li", "t: 3 deleted")
 
     def test_only_readers_of_the_database_see_them(self):
         self.write(1)
         for arguments, shown in ((["monitor"], "flotilla token read"), (["read", "--database=other"], "is limited"),
-                                 (["read", f"--database={self.database}"], "t: 1 created")):
+                                 (["read", f"--database={self.database}"], "The history shows no transactions"),
+                                 (["read", f"--database={self.database}", "--with-history"], "--dir DIR")):
             self.browser.new_tab()
             self.browser.call("Network.setExtraHTTPHeaders", headers={"X-Forwarded-For": "192.0.2.1"})
             self.browser.open(url_of(self.cluster[1]))
@@ -470,6 +563,15 @@ class TestRoutes(harness.ClusterTest):
             self.assertEqual(names, [name for _, name in wanted], sort)
         for query in "sort=-", "sort=age", "after=7", "search=%00", "match=a":
             self.assertEqual(node.http(f"/databases?{query}")[0], 400, query)
+
+    def test_a_search_ignores_case_in_every_script(self):
+        node = self.cluster[1]
+        for name in "Ärger.db", "ΟΔΟΣ", "Москва", "İzmir":
+            self.assertEqual(node.http(f"/_db/{urllib.parse.quote(name)}", "PUT")[0], 201)
+        for search, found in (("äR", ["Ärger"]), ("οδος", ["ΟΔΟΣ"]), ("СКВ", ["Москва"]), ("izm", ["İzmir"]),
+                              ("ärger.DB", ["Ärger"]), ("ä" * 1000, [])):
+            answer = node.http(f"/databases?search={urllib.parse.quote(search)}")[1]
+            self.assertEqual([d["name"].removesuffix(".db") for d in answer["databases"]], found, search)
 
     def test_history(self):
         """What was committed is in the samples, each second once."""

@@ -2,7 +2,7 @@
  * is new in /history, and shows them. It asks no other host. */
 import {databasesPath, isWell, onBrowse, showDatabases} from "./databases.js";
 import {$, bytes, command, count, each, milliseconds, moment, prose, put, table, time, whole} from "./text.js";
-import {showTransactions} from "./transactions.js";
+import {forgetTransactions, showOlder, showTransactions} from "./transactions.js";
 
 const SECONDS = 300; // that the curves show
 const LIMIT_MS = 5000; // for one answer
@@ -33,8 +33,8 @@ class Refusal extends Error {
   }
 }
 
-async function request(path, signal) {
-  const headers = {Accept: "application/json"};
+async function request(path, signal, more) {
+  const headers = {Accept: "application/json", ...more};
   if (token) headers.Authorization = `Bearer ${token}`;
   const answer = await fetch(path, {headers, credentials: "omit", cache: "no-store", redirect: "error", signal});
   if (answer.ok) return answer;
@@ -66,6 +66,7 @@ async function askDatabases() {
 }
 
 async function round() {
+  const askedWith = token;
   let show = showCluster;
   try {
     const answers = await Promise.all([
@@ -78,7 +79,7 @@ async function round() {
   } catch (error) {
     show = () => error instanceof Refusal ? showRefusal(error) : showSilence();
   }
-  if (!paused) show(); // it may have been paused meanwhile
+  if (!paused && token === askedWith) show(); // either may have changed meanwhile
 }
 
 /* A hidden tab asks, too: its title must stay true. */
@@ -357,7 +358,7 @@ function showRefusal({code, message}) {
     $("login").hidden = false;
     $("token").focus();
   }
-  put($("token-error"), token ? message : "");
+  if (token) put($("token-error"), message); // else it stays, to say why the last one was not taken
   $("forget").hidden = !token;
   $("transactions").hidden = code !== "token_limited"; // such a token may read databases, but not the status
 }
@@ -366,6 +367,8 @@ function showRefusal({code, message}) {
 
 function keepToken(text) {
   token = text;
+  put($("token-error"));
+  forgetTransactions(); // the next token may not read them
   try {
     sessionStorage.setItem("token", text);
   } catch {
@@ -381,6 +384,7 @@ $("login").addEventListener("submit", event => {
     $("token").value = "";
     round();
   } else {
+    keepToken("");
     put($("token-error"), "That is not a token: a token has only letters, digits, dots, - and _.");
   }
 });
@@ -412,16 +416,20 @@ addEventListener("click", ({target}) => {
   setTimeout(() => { target.textContent = "Copy"; }, 2000);
 });
 
+const showChosen = () => showTransactions(request, status && {node: status.node_id, dir: databases.dir});
+
+$("older").addEventListener("click", showOlder);
 $("choose").addEventListener("submit", event => {
   event.preventDefault();
-  showTransactions(request, $("chosen").value);
+  showChosen();
 });
 
 $("database-rows").addEventListener("click", ({target}) => {
   if (!target.matches("button")) return;
   $("chosen").value = target.textContent;
+  $("table").value = $("until").value = "";
   $("show").focus();
-  showTransactions(request, target.textContent).then(() => $("transactions").scrollIntoView({block: "nearest"}));
+  showChosen().then(() => $("transactions").scrollIntoView({block: "nearest"}));
 });
 
 /* Also while the page is paused. If the request fails, the next round says why. */

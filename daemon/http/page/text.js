@@ -19,7 +19,7 @@ export function milliseconds(ms) {
 }
 
 export const count = n => n.toLocaleString("en");
-export const time = date => date.toLocaleTimeString("en-GB");
+export const time = date => date.toLocaleTimeString("en-GB", {timeStyle: "long"});
 const day = date => date.toLocaleDateString("en-GB", {day: "numeric", month: "short"});
 const isToday = date => date.toDateString() === new Date().toDateString();
 export const moment = date => isToday(date) ? time(date) : `${day(date)} ${time(date)}`;

@@ -4,16 +4,22 @@
  * no database. The cursor is "KEY:NAME" of a row, and stays valid if that row is dropped. */
 #include <inttypes.h>
 #include <jansson.h>
+#include <locale.h>
 #include <stdlib.h>
 #include <string.h>
+#include <wchar.h>
+#include <wctype.h>
 
 #include "daemon/base/node.h"
 #include "daemon/clients/db_status.h"
 #include "daemon/db/db.h"
+#include "daemon/http/commands.h"
+#include "daemon/http/http.h"
 #include "daemon/http/http_routes.h"
 #include "daemon/http/status_json.h"
 
 #define ROWS 20
+#define FOLDED_MAX (DB_EXACT_MAX + 2) /* a longer search is cut, and still matches nothing */
 
 enum column { BY_STATE, BY_NAME, BY_SIZE, BY_TXID, N_COLUMNS };
 static const char *const columns[N_COLUMNS] = {"state", "name", "size", "txid"};
@@ -27,7 +33,7 @@ struct place
 struct screen
 {
     const struct node *node;
-    const char *search;
+    wchar_t search[FOLDED_MAX];
     enum column column;
     bool descends;
     struct place after; /* without a name: from the start */
@@ -45,12 +51,33 @@ static const char *argument(const struct http_request *req, const char *name, co
     return value != NULL && value[0] != '\0' ? value : otherwise;
 }
 
+/* Appends the text without its case. Going through upper case makes σ and ς, or i and İ, the same. */
+static void fold(const char *text, wchar_t out[FOLDED_MAX])
+{
+    static locale_t unicode;
+
+    unicode = unicode != NULL ? unicode : newlocale(LC_CTYPE_MASK, "C.UTF-8", NULL);
+    locale_t before = uselocale(unicode);
+    mbstate_t state = {0};
+    wchar_t *c = out + wcslen(out);
+
+    for (size_t n; *text != '\0' && c < out + FOLDED_MAX - 1; text += n, c++) {
+        *c = (unsigned char)*text;
+        n = *c < 0x80 ? 1 : mbrtowc(c, text, strnlen(text, 4), &state);
+        n = n <= 4 ? n : 1;
+        *c = (wchar_t)towlower(towupper((wint_t)*c));
+    }
+    *c = L'\0';
+    uselocale(before);
+}
+
 static bool read_arguments(const struct http_request *req, struct screen *s)
 {
     const char *sort = argument(req, "sort", "state"), *after = argument(req, "after", NULL);
     char *end;
 
-    *s = (struct screen){.node = req->node, .search = argument(req, "search", ""), .descends = sort[0] == '-'};
+    *s = (struct screen){.node = req->node, .descends = sort[0] == '-'};
+    fold(argument(req, "search", ""), s->search);
     while (s->column < N_COLUMNS && strcmp(sort + s->descends, columns[s->column]) != 0) {
         s->column++;
     }
@@ -122,11 +149,14 @@ static bool precedes(const struct screen *s, struct place a, struct place b)
 /* People also search for the whole name of a file. */
 static bool matches(const struct screen *s, const char *name)
 {
-    const char *label = db_label(name);
-    size_t n = strlen(label);
+    wchar_t folded[FOLDED_MAX] = L"";
 
-    return strcasestr(label, s->search) != NULL ||
-           (strncasecmp(label, s->search, n) == 0 && strcmp(s->search + n, db_ending(name)) == 0);
+    fold(db_label(name), folded);
+    if (wcsstr(folded, s->search) != NULL) {
+        return true;
+    }
+    fold(db_ending(name), folded);
+    return wcscmp(folded, s->search) == 0;
 }
 
 static void select_rows(const struct node *n, struct screen *s)
@@ -141,7 +171,7 @@ static void select_rows(const struct node *n, struct screen *s)
         struct place place = {.name = row->name};
         unsigned at = s->n;
 
-        if (!matches(s, row->name)) {
+        if (s->search[0] != L'\0' && !matches(s, row->name)) {
             continue;
         }
         s->n_matches++;
@@ -210,6 +240,7 @@ enum MHD_Result http_browse(struct http_request *req, const char *path, const ch
         next = json_sprintf("%" PRIu64 ":%s", s.rows[ROWS - 1].key, s.rows[ROWS - 1].name);
     }
     return http_reply_json(req->c, MHD_HTTP_OK,
-                           json_pack("{s:o, s:I, s:I, s:o}", "databases", list, "matches", (json_int_t)s.n_matches,
-                                     "offset", (json_int_t)s.n_before, "next", next), NULL);
+                           json_pack("{s:o, s:I, s:I, s:o, s:o?}", "databases", list, "matches", (json_int_t)s.n_matches,
+                                     "offset", (json_int_t)s.n_before, "next", next, "dir",
+                                     json_string(http_site(req->http)->dir)), NULL);
 }

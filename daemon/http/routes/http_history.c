@@ -139,7 +139,8 @@ static json_t *overview_json(const struct moment_request *r, const struct http_r
             failed |= json_array_append_new(changes, change_json(&o->changes[i]));
         }
     }
-    return json_pack("{s:s, s:I, s:I, s:o, s:o, s:o}", "database", failed ? NULL : label,
+    return json_pack("{s:s, s:s+, s:I, s:I, s:o, s:o, s:o}", "database", failed ? NULL : label,
+                     "file", db_label(r->db), db_ending(r->db),
                      "node_id", (json_int_t)n->settings.id, "size_bytes", (json_int_t)o->bytes, "at",
                      r->has_moment ? moment_json(&r->moment) : json_null(), "stretches", stretches,
                      "transactions", changes);
