@@ -14,6 +14,7 @@
 #include "lib/base/life.h"
 #include "lib/base/name_list.h"
 #include "lib/replica/replica.h"
+#include "daemon/base/worker.h"
 #include "daemon/db/outcomes.h"
 #include "daemon/db/repair/scrub.h"
 #include "daemon/status/replica_state.h"
@@ -99,6 +100,7 @@ struct catalog
 
     /* db_sleep.c's. */
     struct pool *pool;
+    struct worker anchor; /* keeps a thread in the pool, so that databases open even at the limit of processes */
     unsigned n_open;   /* have descriptors, or are about to */
     unsigned open_max; /* by the machine; 0: not known */
     unsigned room;     /* the same, less what clients need now */

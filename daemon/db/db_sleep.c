@@ -413,11 +413,28 @@ void dbs_release_guards(struct node *n)
     }
 }
 
+static int start_pool(struct node *n)
+{
+    n->catalog->anchor.data = n;
+    n->n_workers++;
+    return worker_start_pooled(&n->catalog->anchor, n->loop, "replica", &n->catalog->pool);
+}
+
+static void anchor_closed(struct worker *w)
+{
+    ((struct node *)w->data)->n_workers--;
+}
+
+static void stop_pool(struct node *n)
+{
+    worker_close(&n->catalog->anchor, anchor_closed);
+}
+
 static void forget_all(struct node *n)
 {
     catalog_close(n->catalog);
 }
 
 const struct module db_sleep_module = {
-    MODULE_STATE(catalog), .start[START_STATE] = dbs_measure_room, .stop[STOP_CLIENTS] = dbs_close,
-    .stop[STOP_LAST] = forget_all, .tick = dbs_tick};
+    MODULE_STATE(catalog), .start[START_STATE] = dbs_measure_room, .start[START_THREADS] = start_pool,
+    .stop[STOP_CLIENTS] = dbs_close, .stop[STOP_THREADS] = stop_pool, .stop[STOP_LAST] = forget_all, .tick = dbs_tick};

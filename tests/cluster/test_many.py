@@ -90,7 +90,7 @@ class TestMany(Files, harness.ClusterTest):
         node = self.cluster[1]
         wait_closed(node)
         self.assertLess(len(os.listdir(f"/proc/{node.pid()}/fd")), 60)
-        wait_for("threads to end", lambda: len(os.listdir(f"/proc/{node.pid()}/task")) < 14)
+        wait_for("threads to end", lambda: len(os.listdir(f"/proc/{node.pid()}/task")) < 15)
         self.assertEqual(summary(node)["unguarded"], 0)
 
     def test_status_and_metrics_name_the_busiest_and_lists_have_all(self):
