@@ -2,6 +2,7 @@
  * or something is in use, 75 see start_failed(); doc/flotillad.8. For --fork-data and --leave-data,
  * see daemon/fork.h and daemon/leave.h. */
 #include <assert.h>
+#include <fcntl.h>
 #include <malloc.h>
 #include <pthread.h>
 #include <signal.h>
@@ -22,6 +23,7 @@
 #include "lib/worker/log_file.h"
 #include "lib/worker/owner.h"
 #include "daemon/base/settings/settings.h"
+#include "daemon/base/shortage.h"
 #include "daemon/base/watchdog.h"
 #include "daemon/base/worker_program.h"
 #include "daemon/db/files/local_scan.h"
@@ -125,6 +127,44 @@ static int choose_code(const struct settings *s)
     return rc == FLO_OK ? 0 : start_failed(rc, why);
 }
 
+/* Or other files would get their numbers: log lines would land in them, and libuv refuses to close them. */
+static void open_standard_files(void)
+{
+    for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
+        if (fcntl(fd, F_GETFD) < 0 && open("/dev/null", O_RDWR) != fd) {
+            _exit(start_failed(FLO_IO, "cannot open /dev/null in place of a closed stdin, stdout or stderr"));
+        }
+    }
+}
+
+[[noreturn]] static void cannot_start(const char *what, int rv)
+{
+    char why[512];
+
+    shortage_explain(why, sizeof why, what, rv, 0, 0);
+    _exit(start_failed(FLO_NOMEM, why));
+}
+
+static void pool_failed(int)
+{
+    cannot_start("its threads", UV_EAGAIN);
+}
+
+static void do_nothing(uv_work_t *)
+{
+}
+
+/* libuv starts its threads for its first job, and calls abort() without a word if it cannot. */
+static void start_pool(uv_loop_t *loop)
+{
+    static uv_work_t work;
+    struct sigaction before;
+
+    sigaction(SIGABRT, &(struct sigaction){.sa_handler = pool_failed}, &before);
+    uv_queue_work(loop, &work, do_nothing, NULL);
+    sigaction(SIGABRT, &before, NULL);
+}
+
 [[noreturn]] static void exit_after_output(int code)
 {
     fflush(stdout);
@@ -139,6 +179,7 @@ int main(int argc, char **argv)
     uv_loop_t loop;
     int code;
 
+    open_standard_files();
     if (argc == 3 && strcmp(argv[1], FORK_DATA_FLAG) == 0) {
         owner_follow(argv[2]);
         exit_after_output(fork_data(argv[2]));
@@ -168,15 +209,19 @@ int main(int argc, char **argv)
     warn_of_variables();
     descriptors_raise(&settings);
     uv_loop_init(&loop);
-    if (watchdog_start(&watchdog, worker_program(), settings.id, settings.watchdog_ms) != 0) {
-        return start_failed(FLO_NOMEM, "cannot start the watchdog's process: too many processes or "
-                                       "open files? --watchdog 0 turns it off");
+    code = watchdog_start(&watchdog, worker_program(), settings.id, settings.watchdog_ms);
+    if (code != 0) {
+        cannot_start("the watchdog", code);
     }
+    start_pool(&loop);
     node = modules_new_node();
     if (node == nullptr) {
         return start_failed(FLO_NOMEM, "");
     }
     code = host_start(node, &loop, &settings);
+    if (code == FLO_NOMEM && shortage_find(settings.dir) == SHORTAGE_PROCESSES) {
+        cannot_start("its threads", UV_EAGAIN);
+    }
     if (code != 0) {
         _exit(start_failed(code, node->errmsg)); /* nothing was promised to anybody yet */
     }
@@ -188,7 +233,7 @@ int main(int argc, char **argv)
                                         : settings_self(&settings)->address,
              settings.http);
     notify_ready();
-    watchdog_begin(&watchdog, &loop, settings.watchdog_ms);
+    watchdog_begin(&watchdog, &loop);
     uv_run(&loop, UV_RUN_DEFAULT);
     watchdog_close(&watchdog);
     uv_run(&loop, UV_RUN_DEFAULT); /* closes its timer */

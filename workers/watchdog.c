@@ -75,6 +75,7 @@ int watchdog_main(int argc, char **argv)
     signal(SIGINT, SIG_IGN);
     signal(SIGHUP, SIG_IGN);
     prctl(PR_SET_NAME, WATCHDOG_NAME);
+    closefrom(STDERR_FILENO + 1); /* a replacement starts when the daemon has files open */
     daemon = atoi(argv[2]);
     log_init((unsigned)atoi(argv[3]), LOG_INFO);
     if (hangs(daemon, atoi(argv[4])) && getppid() == daemon) {

@@ -136,6 +136,7 @@ static void write_done(struct job *job)
     struct disk_probe *p = (struct disk_probe *)job;
 
     p->is_writing = false;
+    p->shortage = p->shortage != SHORTAGE_NONE ? p->shortage : p->node->start_shortage;
     if (p->shortage != p->node->shortage && p->shortage == SHORTAGE_DISK_FAILS) {
         log_error("shortage", "reason=%s text=%s hint=%s", log_quote(shortage_text(p->shortage)),
                   log_quote(strerror(p->error)), log_quote(shortage_remedy(p->shortage)));

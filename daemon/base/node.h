@@ -142,6 +142,7 @@ struct node
     bool disk_is_full; /* a write to raft's log waits for room */
     bool is_sick; /* its disk hangs while another's is well; if all are that slow, all go on working */
     enum shortage shortage; /* disk_probe.h */
+    enum shortage start_shortage; /* why workers fail to start; sql/services.c */
     struct troubles troubles; /* as the members were last told */
     bool closing;
 

@@ -5,70 +5,74 @@
 #include <fcntl.h>
 #include <spawn.h>
 #include <stdio.h>
+#include <string.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
-#include "lib/base/error.h"
 #include "lib/worker/log.h"
 #include "lib/worker/start.h"
 
-static int spawn(const char *program, int pipe_end, unsigned node, unsigned limit_ms)
+#define AGAIN_MS 3000 /* between attempts to replace it */
+
+static int spawn(struct watchdog *w, int pipe_end)
 {
     char name[] = WATCHDOG_NAME, flag[] = WATCHDOG_FLAG;
     char pid[16], id[16], limit[16];
     char *argv[] = {name, flag, pid, id, limit, NULL};
     posix_spawn_file_actions_t files;
-    pid_t child;
     int rv;
 
     snprintf(pid, sizeof pid, "%d", (int)getpid());
-    snprintf(id, sizeof id, "%u", node);
-    snprintf(limit, sizeof limit, "%u", limit_ms);
+    snprintf(id, sizeof id, "%u", w->node);
+    snprintf(limit, sizeof limit, "%u", w->limit_ms);
     rv = posix_spawn_file_actions_init(&files);
     if (rv != 0) {
         return rv;
     }
     rv = posix_spawn_file_actions_adddup2(&files, pipe_end, STDIN_FILENO);
     if (rv == 0) {
-        rv = posix_spawn(&child, program, &files, NULL, argv, environ);
+        rv = posix_spawn(&w->pid, w->program, &files, NULL, argv, environ);
     }
     posix_spawn_file_actions_destroy(&files);
     return rv;
 }
 
-int watchdog_start(struct watchdog *w, const char *program, unsigned node, unsigned limit_ms)
+/* If the process does not start, the pipe is broken, as if it had ended. */
+static int start(struct watchdog *w)
 {
     int ends[2];
-    int rv;
 
-    w->fd = -1;
-    if (limit_ms == 0) {
-        return FLO_OK;
-    }
     if (pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0) {
-        return FLO_IO;
+        return -errno;
     }
-    rv = spawn(program, ends[0], node, limit_ms);
+    int rv = spawn(w, ends[0]);
     close(ends[0]);
-    if (rv != 0) {
-        close(ends[1]);
-        return FLO_IO;
+    if (w->fd >= 0) {
+        close(w->fd);
     }
     w->fd = ends[1];
-    return FLO_OK;
+    return -rv;
+}
+
+int watchdog_start(struct watchdog *w, const char *program, unsigned node, unsigned limit_ms)
+{
+    *w = (struct watchdog){.fd = -1, .program = program, .node = node, .limit_ms = limit_ms};
+    return limit_ms != 0 ? start(w) : 0;
 }
 
 static void say(uv_timer_t *timer)
 {
     struct watchdog *w = timer->data;
 
-    if (write(w->fd, "", 1) < 0 && errno == EPIPE) {
-        log_warn("watchdog_gone", "hint=%s",
-                 log_quote("the watchdog has exited; restart this daemon when convenient"));
-        uv_timer_stop(timer);
+    if (write(w->fd, "", 1) < 0 && errno == EPIPE && (w->pid == 0 || waitpid(w->pid, NULL, WNOHANG) != 0)) {
+        w->pid = 0;
+        int rv = start(w);
+        log_warn("watchdog_gone", "restart=%s", log_quote(rv == 0 ? "done" : strerror(-rv)));
+        uv_timer_start(timer, say, AGAIN_MS, w->limit_ms / WATCHDOG_LOOKS);
     }
 }
 
-void watchdog_begin(struct watchdog *w, uv_loop_t *loop, unsigned limit_ms)
+void watchdog_begin(struct watchdog *w, uv_loop_t *loop)
 {
     if (w->fd < 0) {
         return;
@@ -76,7 +80,7 @@ void watchdog_begin(struct watchdog *w, uv_loop_t *loop, unsigned limit_ms)
     uv_timer_init(loop, &w->timer);
     uv_unref((uv_handle_t *)&w->timer);
     w->timer.data = w;
-    uv_timer_start(&w->timer, say, 0, limit_ms / WATCHDOG_LOOKS);
+    uv_timer_start(&w->timer, say, 0, w->limit_ms / WATCHDOG_LOOKS);
 }
 
 void watchdog_close(struct watchdog *w)

@@ -22,15 +22,18 @@
 struct watchdog
 {
     int fd; /* -1: none; owned */
+    pid_t pid; /* 0: it has been reaped */
+    const char *program; /* not copied */
+    unsigned node, limit_ms;
     uv_timer_t timer;
 };
 
-/* Start the process; before anything is opened that it must not inherit. It
- * watches from watchdog_begin on. limit_ms 0: none. FLO_OK, FLO_IO. */
+/* Start the process. It watches from watchdog_begin on, and is replaced if it ends. limit_ms 0: none.
+ * Returns libuv's code. */
 int watchdog_start(struct watchdog *w, const char *program, unsigned node, unsigned limit_ms);
 
 /* The loop turns from now on. The timer does not keep it alive. */
-void watchdog_begin(struct watchdog *w, uv_loop_t *loop, unsigned limit_ms);
+void watchdog_begin(struct watchdog *w, uv_loop_t *loop);
 
 /* The loop has ended: nobody is to be killed any more. */
 void watchdog_close(struct watchdog *w);

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <poll.h>
 #include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
@@ -13,6 +12,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/error.h"
 #include "lib/base/sibling.h"
 #include "lib/worker/start.h"
@@ -23,10 +23,18 @@
 #define CHECK_MS 30000
 
 static char path[32];
+static struct stat checked;
 
 const char *worker_program(void)
 {
     return path;
+}
+
+bool worker_program_has_changed(void)
+{
+    struct stat st;
+
+    return stat(path, &st) == 0 && memcmp(&st.st_mtim, &checked.st_mtim, sizeof st.st_mtim) != 0;
 }
 
 /* Returns nullptr, or what is wrong with the file. */
@@ -69,10 +77,13 @@ static int run_check(char *said, size_t n)
     posix_spawn_file_actions_destroy(&files);
     close(ends[1]);
     if (rv == 0) {
-        if (poll(&(struct pollfd){.fd = ends[0]}, 1, CHECK_MS) == 0) { /* waits for the hang-up */
-            kill(child, SIGKILL);
+        for (int64_t until = uptime_ms() + CHECK_MS; waitpid(child, &status, WNOHANG) == 0; sleep_ms(1)) {
+            if (uptime_ms() >= until) {
+                kill(child, SIGKILL); /* it is not waited for, because it may hang on a dead mount */
+                status = W_EXITCODE(0, SIGKILL);
+                break;
+            }
         }
-        rv = waitpid(child, &status, 0) == child ? 0 : errno;
         ssize_t got = read(ends[0], said, n - 1);
         said[got > 0 ? got : 0] = '\0';
         said[strcspn(said, "\n")] = '\0';
@@ -96,6 +107,7 @@ int worker_program_open(char *why, size_t n)
     }
     int status = problem == nullptr ? run_check(said, sizeof said) : 0;
     if (status > 0 && WEXITSTATUS(status) == WORKER_EXIT_FIT) {
+        (void)stat(path, &checked);
         return FLO_OK;
     }
     if (status > 0 && WEXITSTATUS(status) == WORKER_EXIT_LIBRARY) {

@@ -13,4 +13,7 @@ int worker_program_open(char *why, size_t n);
 /* The path to execute. */
 const char *worker_program(void);
 
+/* Has the file been written to since it was checked? */
+bool worker_program_has_changed(void);
+
 #endif

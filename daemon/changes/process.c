@@ -2,12 +2,14 @@
 #include "lib/base/error.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/base/node.h"
+#include "daemon/base/shortage.h"
 #include "daemon/base/subprocess.h"
 #include "daemon/base/worker_program.h"
 #include "daemon/changes/source.h"
 #include "lib/worker/start.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/history/history.h"
+#include "daemon/sql/service.h"
 
 #define DISK_SHARE 10 /* as for SQL over HTTP */
 
@@ -31,12 +33,23 @@ static void on_input(void *data)
     }
 }
 
+/* A worker for SQL runs the same program, so starting one shows whether the node is to blame, and until when. */
+static void give_up(struct changes_source *s, int rv)
+{
+    char why[MOMENT_WHY_BYTES] = "the process " CHANGES_WORKER_NAME " was killed, lacks memory or has crashed: try "
+                                 "again, and see 'flotilla status'";
+
+    if (rv != 0) {
+        shortage_explain(why, sizeof why, WORKER_PROGRAM, rv, 0, 0);
+    }
+    sql_try_start(s->node->sql[ROLE_READ]);
+    source_give_up(s, FLO_IO, why);
+}
+
 /* The socket may still have frames when the process has ended, so only the socket's end counts. */
 static void on_broken(void *data, int status)
 {
-    source_give_up(data, FLO_IO,
-                   status == UV_ENOBUFS ? flo_strerror(FLO_NOMEM)
-                                        : "the process " CHANGES_WORKER_NAME " was killed or has crashed: try again");
+    give_up(data, status == UV_ENOBUFS ? UV_ENOMEM : worker_program_has_changed() ? -ENOEXEC : 0);
 }
 
 /* A local socket takes so few bytes whole or not at all. Returns libuv's code. */
@@ -62,16 +75,16 @@ static int start(struct changes_source *s)
     }
     s->told_round = 0;
     rc = subprocess_start(&s->process, s->node->loop, &kind, worker_program(), args, s);
-    return rc != 0 ? rc : tell(s->process, &order, sizeof order);
+    rc = rc != 0 ? rc : tell(s->process, &order, sizeof order);
+    return rc != UV_EPIPE ? rc : 0; /* on_broken follows */
 }
 
 void changes_process_step(struct changes_source *s)
 {
     int rc = s->process == NULL ? start(s) : 0;
-    char why[MOMENT_WHY_BYTES];
 
     if (rc != 0) {
-        source_give_up(s, fail_with(why, FLO_IO, "cannot start " CHANGES_WORKER_NAME ": %s", uv_strerror(rc)), why);
+        give_up(s, rc);
         return;
     }
     subprocess_read(s->process, backlog_wants_more(&s->backlog));

@@ -252,6 +252,8 @@ int node_status_get(struct node *n, struct node_status *s)
     s->has_replayed = n->replayed;
     s->disk_hangs = n->disk_hangs;
     s->disk_fails = n->shortage == SHORTAGE_DISK_FAILS;
+    s->shortage = n->shortage;
+    s->start_shortage = shortage_is_of_processes(n->shortage) ? n->shortage : n->start_shortage;
     s->no_room = !upkeep_takes_entries(n->upkeep);
     s->lack = n->lack;
     s->standing = standing_of(n, s->standing_text, sizeof s->standing_text);

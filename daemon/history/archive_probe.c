@@ -7,6 +7,7 @@
 
 #include "lib/base/error.h"
 #include "lib/base/plain_text.h"
+#include "daemon/base/shortage.h"
 
 #define ANSWER_MS 30000
 #define INTERVALS 30 /* archive intervals between two probes, because each request costs money */
@@ -72,7 +73,7 @@ static void start(struct archive_probe *p, char *program)
     p->is_running = rv == 0;
     p->due_at = uv_now(p->node->loop) + ANSWER_MS;
     if (rv != 0) {
-        snprintf(why, sizeof why, "%.200s cannot be started: %s", program, uv_strerror(rv));
+        shortage_explain(why, sizeof why, program, rv, 0, 0);
         conclude(p, why);
     }
 }

@@ -15,6 +15,7 @@
 #include "lib/base/sibling.h"
 #include "lib/worker/log.h"
 #include "daemon/base/node.h"
+#include "daemon/base/shortage.h"
 #include "daemon/history/history.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
@@ -379,7 +380,7 @@ static void start(struct archiver *a)
     a->changed_us = uptime_us();
     a->behind_us = a->behind_us != 0 ? a->behind_us : a->changed_us;
     if (rv != 0) {
-        snprintf(text, sizeof text, "%.200s cannot be started: %s", a->program, uv_strerror(rv));
+        shortage_explain(text, sizeof text, a->program, rv, 0, 0);
         set_error(a, text);
         a->start_at = uv_now(n->loop) + RESTART_MS;
         return;

@@ -457,7 +457,7 @@ int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void
     if (r == NULL || (q->n_changes > 0 && overview == NULL) || start_worker(m) != FLO_OK) {
         free(r);
         free(overview);
-        *why = flo_strerror(FLO_NOMEM);
+        *why = "this node is out of memory, or at its limit of processes: ask another node, and see 'flotilla status'";
         return FLO_NOMEM;
     }
     *r = (struct moment_request){.next = m->requests,

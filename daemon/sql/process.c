@@ -11,8 +11,34 @@
 
 #include "lib/base/error.h"
 #include "lib/worker/start.h"
+#include "daemon/base/shortage.h"
 
 unsigned sql_backoff_ms = 100;
+
+/* When the next one may start. */
+static uint64_t back_off(struct sql_service *service, uint64_t lived_ms)
+{
+    uint64_t ms = sql_backoff_ms;
+
+    service->failures = lived_ms >= SQL_STABLE_MS ? 1 : service->failures + 1;
+    for (unsigned i = 1; i < service->failures && ms < SQL_BACKOFF_MAX_MS; i++) {
+        ms *= 2;
+    }
+    ms = ms < SQL_BACKOFF_MAX_MS ? ms : SQL_BACKOFF_MAX_MS;
+    service->restart_at = uv_now(service->loop) + ms;
+    return ms;
+}
+
+/* Workers that fail together count as one failure. */
+static void start_failed(struct sql_service *service, enum shortage shortage, const char *why)
+{
+    service->shortage = shortage;
+    service->wants_start = true;
+    snprintf(service->refusal, sizeof service->refusal, "%.230s; nothing was written", why);
+    if (uv_now(service->loop) >= service->restart_at) {
+        log_error("kv_worker_not_started", "error=%s restart_in_ms=%d", log_quote(why), (int)back_off(service, 0));
+    }
+}
 
 /* ---- Reading ------------------------------------------------------------- */
 
@@ -22,12 +48,15 @@ static void take_state(struct sql_process *p, const struct sql_frame *f)
 
     p->ready = f->ready;
     memcpy(service->why, f->why, sizeof service->why);
+    service->failures = f->ready && service->shortage != SHORTAGE_NONE ? 0 : service->failures;
+    service->shortage = SHORTAGE_NONE;
     if (f->ready) {
         log_info("kv_ready", "db=%s", log_db(service->name));
         sql_worker_up(service);
     } else if (service->o.sql) {
+        p->left = true;
         sql_process_kill(p);
-        sql_refuse_queued(service, f->why);
+        start_failed(service, SHORTAGE_PROGRAM, f->why);
     } else {
         log_warn("kv_waits", "db=%s reason=%s", log_db(service->name), log_quote(f->why));
     }
@@ -109,34 +138,23 @@ void sql_process_kill(struct sql_process *p)
     subprocess_kill(p->child);
 }
 
-/* When the next one may start. */
-static uint64_t back_off(struct sql_service *service, uint64_t lived_ms)
-{
-    uint64_t ms = sql_backoff_ms;
-
-    service->failures = lived_ms >= SQL_STABLE_MS ? 1 : service->failures + 1;
-    for (unsigned i = 1; i < service->failures && ms < SQL_BACKOFF_MAX_MS; i++) {
-        ms *= 2;
-    }
-    ms = ms < SQL_BACKOFF_MAX_MS ? ms : SQL_BACKOFF_MAX_MS;
-    service->restart_at = uv_now(service->loop) + ms;
-    return ms;
-}
-
 static void on_end(void *data, int code, int sig)
 {
     struct sql_process *p = data;
     struct sql_service *service = p->service;
-    uint64_t ms;
+    bool has_failed = !service->closing && !p->left;
+    wire_str why;
 
+    service->restarts += has_failed;
+    service->wants_start |= has_failed && !p->ready;
+    if (has_failed && !p->ready && service->failures > 0) { /* once may be an accident */
+        start_failed(service, shortage_explain(why, sizeof why, WORKER_PROGRAM, 0, code, sig), why);
+    } else if (has_failed) {
+        log_warn("kv_worker_ended", "pid=%d code=%d signal=%d restart_in_ms=%d", p->child->process.pid, code, sig,
+                 (int)back_off(service, uv_now(service->loop) - p->started_at));
+    }
     p->dying = true;
     p->ready = false;
-    if (!service->closing && !p->left) {
-        ms = back_off(service, uv_now(service->loop) - p->started_at);
-        service->restarts++;
-        log_warn("kv_worker_ended", "pid=%d code=%d signal=%d restart_in_ms=%d",
-                 p->child->process.pid, code, sig, (int)ms);
-    }
     sql_stream_ended(p);
     sql_worker_down(p);
     subprocess_close(p->child);
@@ -168,6 +186,7 @@ static int spawn(struct sql_process *p, struct sql_service *service)
 void sql_process_start(struct sql_service *service, unsigned slot)
 {
     struct sql_process *p;
+    wire_str why;
     int rc;
 
     assert(*sql_worker_of(service, slot) == NULL);
@@ -177,13 +196,13 @@ void sql_process_start(struct sql_service *service, unsigned slot)
     p = calloc(1, sizeof *p);
     rc = p != NULL ? spawn(p, service) : UV_ENOMEM;
     if (rc != 0) {
-        log_error("kv_worker_not_started", "error=%s restart_in_ms=%d",
-                  log_quote(uv_strerror(rc)), (int)back_off(service, 0));
+        start_failed(service, shortage_explain(why, sizeof why, WORKER_PROGRAM, rc, 0, 0), why);
         free(p);
         return;
     }
     p->place = sql_worker_of(service, slot);
     *p->place = p;
+    service->wants_start = false;
     service->why[0] = '\0';
     log_info("kv_worker_started", "db=%s pid=%d", log_db(service->name), p->child->process.pid);
 }

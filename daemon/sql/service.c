@@ -14,6 +14,7 @@
 #include "lib/base/error.h"
 
 #define TICK_MS 20
+#define SOON_MS 1000 /* when processes are short: how long a worker may be busy and be waited for, or be spare */
 #define LINGER_MS 100 /* a script's next statement is refused, and goes elsewhere; a closed connection would leave it unknown */
 #define BODY_STEP (16u << 10) /* memory is counted once for so much of a body, whose pieces may be single bytes */
 
@@ -35,8 +36,7 @@ static const char text_no_room[] =
 static const char text_late[] =
     "timed out waiting for earlier requests; nothing was written";
 static const char text_down[] =
-    "the worker process cannot be started: see this node's log; nothing was "
-    "written";
+    "the worker process keeps ending: see this node's log; nothing was written";
 static const char text_unknown[] =
     "the worker process was lost during the request, or this node is stopping: this " KV_TEXT_UNKNOWN;
 static const char text_sql_unknown[] =
@@ -161,6 +161,7 @@ static void send_slot(struct sql_service *service, unsigned i)
         return;
     }
     s->sent = true;
+    (*sql_worker_of(service, i))->worked_at = now;
     s->deadline = s->job->deadline;
     subprocess_send((*sql_worker_of(service, i))->child, &frame);
 }
@@ -295,12 +296,20 @@ void sql_worker_down(struct sql_process *p)
     }
 }
 
-void sql_refuse_queued(struct sql_service *service, const char *why)
+/* No worker can be added, so a request waits only if one of its class will soon be free. */
+static void refuse_unserved(struct sql_service *service, enum sql_class c, uint64_t now)
 {
-    for (enum sql_class c = SQL_LOCAL; c < SQL_CLASSES; c++) {
-        while (service->queues[c].first != NULL) {
-            sql_job_end(service->queues[c].first, "worker_down", why);
+    struct sql_range r = sql_slots_of(service->o.sql, c);
+
+    for (unsigned i = r.first; i < r.end; i++) {
+        const struct sql_process *p = *sql_worker_of(service, i);
+
+        if (p != NULL && !p->dying && (!sql_slot_is_taken(service, i) || now - p->worked_at < SOON_MS)) {
+            return;
         }
+    }
+    while (service->queues[c].first != NULL) {
+        sql_job_end(service->queues[c].first, "worker_down", service->refusal);
     }
 }
 
@@ -310,6 +319,9 @@ static const char *why_late(const struct sql_job *job)
 {
     if (sql_schedule_awaits_lock(job)) {
         return text_locked;
+    }
+    if (job->service->shortage != SHORTAGE_NONE) {
+        return job->service->refusal;
     }
     return job->class == SQL_STREAM ? text_no_stream : text_late;
 }
@@ -375,11 +387,13 @@ static void close_rest(struct sql_service *service, uint64_t now)
     }
 }
 
-/* SQL: start a worker for each request of the class that lacks one, and end those that are idle. */
+/* SQL: start a worker for each request of the class that lacks one, and end those that are idle. When processes
+ * are short, all but one end early, to leave room for other classes and services. */
 static void adjust_workers(struct sql_service *service, enum sql_class c, uint64_t now)
 {
     struct sql_range r = sql_slots_of(true, c);
-    unsigned waiting = sql_schedule_n_due(service, c);
+    unsigned waiting = sql_schedule_n_due(service, c), n_idle = 0;
+    bool is_short = service->o.node_shortage != NULL && *service->o.node_shortage == SHORTAGE_PROCESSES;
 
     for (unsigned i = r.first; i < r.end; i++) {
         struct sql_process *p = service->workers[i];
@@ -392,7 +406,9 @@ static void adjust_workers(struct sql_service *service, enum sql_class c, uint64
             if (p == NULL) {
                 sql_process_start(service, i);
             }
-        } else if (p != NULL && now - p->worked_at >= sql_idle_ms) {
+        } else if (p == NULL && service->wants_start && !service->draining) {
+            sql_process_start(service, i);
+        } else if (p != NULL && now - p->worked_at >= (is_short && n_idle++ > 0 ? SOON_MS : sql_idle_ms)) {
             sql_process_leave(p);
         }
     }
@@ -424,18 +440,40 @@ static void on_tick(uv_timer_t *timer)
         give_up_slots(service, true);
     }
     dispatch(service);
-    if (!service->o.sql) {
-        if (service->workers[0] == NULL && !service->draining) {
-            sql_process_start(service, 0);
-        }
-        return;
+    if (!service->o.sql && service->workers[0] == NULL && !service->draining) {
+        sql_process_start(service, 0);
     }
     for (enum sql_class c = SQL_LOCAL; c < SQL_CLASSES; c++) {
-        adjust_workers(service, c, now);
+        if (service->o.sql) {
+            adjust_workers(service, c, now);
+        }
+        if (service->shortage != SHORTAGE_NONE) {
+            refuse_unserved(service, c, now);
+        }
     }
-    if (!sql_process_any(service) && n_queued(service) == 0) {
+    if (service->o.sql && !sql_process_any(service) && n_queued(service) == 0 && !service->wants_start) {
         uv_timer_stop(&service->timer); /* until the next request */
     }
+}
+
+static void wake(struct sql_service *service)
+{
+    if (!uv_is_active((uv_handle_t *)&service->timer)) {
+        uv_timer_start(&service->timer, on_tick, 0, TICK_MS);
+    }
+}
+
+void sql_try_start(struct sql_service *service)
+{
+    if (service != NULL) {
+        service->wants_start = true;
+        wake(service);
+    }
+}
+
+enum shortage sql_shortage(const struct sql_service *service)
+{
+    return service != NULL ? service->shortage : SHORTAGE_NONE;
 }
 
 /* ---- Jobs ---------------------------------------------------------------- */
@@ -559,7 +597,7 @@ static void enqueue(struct sql_job *job)
     if (service->draining) {
         sql_job_refuse(job, 503, "shutting_down", text_shutdown);
     } else if (!sql_process_any(service) && service->failures > SQL_FAILURES_MAX &&
-               uv_now(service->loop) < service->restart_at) {
+               service->shortage == SHORTAGE_NONE && uv_now(service->loop) < service->restart_at) {
         sql_job_refuse(job, 503, "worker_down", text_down);
     } else if (!sql_schedule_may_queue(job)) {
         sql_job_refuse(job, 503, "overloaded", text_full);
@@ -567,9 +605,7 @@ static void enqueue(struct sql_job *job)
         job->request.write = service->next_write++ & INT64_MAX;
         job->pending = true;
         push(&service->queues[job->class], job);
-        if (!uv_is_active((uv_handle_t *)&service->timer)) {
-            uv_timer_start(&service->timer, on_tick, 0, TICK_MS);
-        }
+        wake(service);
         fill_slots(service, job->class);
     }
 }

@@ -21,8 +21,11 @@
  *                         if it does not live SQL_STABLE_MS
  *   it is not ready       requests wait: a database cannot be made without a
  *                         majority
- *   it cannot be started  after SQL_FAILURES_MAX times requests are refused at
+ *   it keeps dying        after SQL_FAILURES_MAX times requests are refused at
  *                         once, until the next attempt is due
+ *   it cannot be started  requests are refused with the cause, unless a worker of
+ *                         their class is getting through its work. Starts are
+ *                         tried, even without requests, until one succeeds
  *   it hangs              sql_hang_ms after a request's deadline it is killed
  *   too many requests     a claim has queue_max of a class waiting, or its share of
  *                         SQL_MEMORY_MAX bytes of bodies and answers: 503 at once.
@@ -79,6 +82,7 @@ struct sql_options
     uint32_t timeout_ms; /* from submission to answer, unless the job has its own */
     uint32_t queue_max;  /* waiting requests of a class, for each claim */
     uint64_t body_max;
+    const enum shortage *node_shortage; /* may be NULL; if processes are short, spare workers end early */
 };
 
 /* One request, from its HTTP head to the end of its reply. */
@@ -163,6 +167,12 @@ void sql_job_refuse(struct sql_job *job, unsigned status, const char *code, cons
 
 /* End a pending job that has not begun to write, with a 503. done is called from here. */
 void sql_job_end(struct sql_job *job, const char *code, const char *message);
+
+/* Why the last worker has not started, if it has not. */
+enum shortage sql_shortage(const struct sql_service *service);
+
+/* Start a worker for SQL that no request needs, to find that out. */
+void sql_try_start(struct sql_service *service);
 
 unsigned sql_n_open(const struct sql_service *service); /* jobs whose replies are not sent yet */
 uint64_t sql_body_max(const struct sql_service *service);

@@ -74,6 +74,9 @@ struct sql_service
     wire_str why;                         /* the key-value API's is not ready */
     unsigned failures;
     uint64_t restart_at;
+    enum shortage shortage; /* of the last start */
+    wire_str refusal;       /* the same in words */
+    bool wants_start;       /* even without a request */
 
     struct sql_seat slots[SQL_SLOTS];
     struct sql_user users[SQL_SLOTS];
@@ -110,9 +113,6 @@ int sql_answered(struct sql_process *p, const struct sql_answer *a);
  * waited for it is certainly not done. */
 void sql_worker_up(struct sql_service *service);
 void sql_worker_down(struct sql_process *p);
-
-/* A worker for SQL has said why it cannot start. */
-void sql_refuse_queued(struct sql_service *service, const char *why);
 
 /* ---- schedule.c ---- */
 

@@ -46,7 +46,8 @@ static int start_sql(struct node *n)
                            .node = s->id,
                            .log_level = s->log_level,
                            .queue_max = SQL_QUEUE_MAX,
-                           .body_max = SQL_BODY_MAX};
+                           .body_max = SQL_BODY_MAX,
+                           .node_shortage = &n->shortage};
 
     snprintf(path, sizeof path, "%s/" SQL_ANY_DATABASE, s->dir);
     for (enum role r = ROLE_READ; r <= ROLE_ADMIN; r++) {
@@ -55,6 +56,14 @@ static int start_sql(struct node *n)
         }
     }
     return start_kv(n);
+}
+
+static void tick(struct node *n)
+{
+    n->start_shortage = sql_shortage(n->kv);
+    for (enum role r = ROLE_READ; r <= ROLE_ADMIN && n->start_shortage == SHORTAGE_NONE; r++) {
+        n->start_shortage = sql_shortage(n->sql[r]);
+    }
 }
 
 static void stop(struct node *n)
@@ -71,4 +80,4 @@ static void stop(struct node *n)
     }
 }
 
-const struct module sql_module = {.start[START_CLIENTS] = start_sql, .stop[STOP_SERVICES] = stop};
+const struct module sql_module = {.start[START_CLIENTS] = start_sql, .stop[STOP_SERVICES] = stop, .tick = tick};

@@ -270,6 +270,8 @@ static bool reason_was_told(const struct node_status *s)
                 is_named |= d->verdict.condition == CONDITION_UNUSABLE && has_own_problem(d);
             }
             return is_named;
+        case OBSTACLE_PROCESSES:
+            return s->start_shortage == s->shortage;
         default:
             return false;
     }

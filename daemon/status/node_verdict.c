@@ -32,7 +32,8 @@ static enum obstacle obstacle_of(const struct node_status *s)
                                      [OBSTACLE_OUTDATED] = s->summary.behind > 0,
                                      [OBSTACLE_REPLICA] = s->summary.unready > 0,
                                      [OBSTACLE_LACKS_PAGES] = s->lack.n_databases > 0,
-                                     [OBSTACLE_HISTORY] = s->history.is_returning};
+                                     [OBSTACLE_HISTORY] = s->history.is_returning,
+                                     [OBSTACLE_PROCESSES] = s->start_shortage != SHORTAGE_NONE};
 
     for (enum obstacle o = OBSTACLE_NONE; o < OBSTACLES; o++) {
         if (applies[o]) {
@@ -86,6 +87,9 @@ static void explain(const struct node_status *s, enum obstacle o, char why[READY
             break;
         case OBSTACLE_HISTORY:
             snprintf(why, max, "catching up: its history is being completed");
+            break;
+        case OBSTACLE_PROCESSES:
+            snprintf(why, max, "%s; %s", shortage_text(s->start_shortage), shortage_remedy(s->start_shortage));
             break;
     }
 }

@@ -131,7 +131,10 @@ static const struct
                             "cannot start processes or threads, which SQL over HTTP and streams of changes need",
                             "raise the daemon's limit (ulimit -u, TasksMax, pids.max), or free some memory"},
     [SHORTAGE_DISK_FAILS] = {"disk_fails", FIX_DISK, "cannot write files: its disk answers with errors",
-                             "check that disk and its file system; if it is broken, replace the node"}};
+                             "check that disk and its file system; if it is broken, replace the node"},
+    [SHORTAGE_PROGRAM] = {"no_processes", FIX_LOG,
+                          "cannot run flotilla-worker, which SQL over HTTP and streams of changes need",
+                          "make that program executable; if it or its SQLite was changed, reinstall it and restart"}};
 
 const char *shortage_text(enum shortage s)
 {

@@ -145,8 +145,14 @@ enum shortage {
     SHORTAGE_DESCRIPTORS,
     SHORTAGE_PROCESSES,
     SHORTAGE_DISK_FAILS, /* if the next write to raft's log fails too, the daemon ends */
+    SHORTAGE_PROGRAM,
     SHORTAGES
 };
+
+static inline bool shortage_is_of_processes(enum shortage s)
+{
+    return s == SHORTAGE_PROCESSES || s == SHORTAGE_PROGRAM;
+}
 
 /* What a node knows of itself that the others need for their verdict (daemon/members/troubles.h). */
 struct troubles
@@ -456,6 +462,7 @@ struct node_status
     uint32_t n_guests; /* guest links */
     bool live;  /* restart me? */
     bool has_replayed, disk_hangs, disk_fails, no_room;
+    enum shortage shortage, start_shortage; /* the one that the members are told; why it cannot start processes */
     struct lack lack;
     enum standing standing;
     char standing_text[READY_REASON_BYTES];

@@ -9,6 +9,7 @@
 #define WORKER_CHECK_FLAG "--check"
 #define WORKER_EXIT_FIT 40     /* the check's answer if it could serve; any program exits with 0 */
 #define WORKER_EXIT_LIBRARY 41 /* the chosen SQLite is unfit */
+#define WORKER_EXIT_THREADS 42 /* a worker cannot start its threads */
 
 #define WATCHDOG_FLAG "--watchdog-of"
 #define WATCHDOG_NAME "flotilla-watchdog"

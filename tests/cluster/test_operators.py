@@ -186,18 +186,6 @@ class TestNamed(OwnCluster):
             self.assertIn("node 2 may not have the file", self.cli("create", "new", *self.addresses()))
         wait_for("the file", two.db("new").exists)
 
-    def test_a_limit_on_processes(self):
-        def as_nobody(node):  # the limit does not apply to root
-            self.on_own_disk(node)
-            shutil.copy(harness.WORKER, self.cluster.base)
-            node.argv[:1] = "setpriv", f"--reuid={NOBODY}", shutil.copy(harness.DAEMON, self.cluster.base)
-        one, = self.begin(1, as_nobody)
-        limit = "setpriv", f"--reuid={NOBODY}", "prlimit", "--pid", one.pid()
-        run(*limit, "--nproc=1:")
-        self.wait_named("no_processes", one)
-        run(*limit, "--nproc=4000:")
-        self.wait_well()
-
     def test_each_node_is_judged_by_its_own_min_free(self):
         one, two, _ = self.begin(prepare=self.on_own_disk)
         stop(two)

@@ -1021,25 +1021,17 @@ static void test_worker_is_wrong(void **state)
     }
 }
 
-/* One that cannot be started at all: requests wait first, and are refused at
- * once when it has failed often enough. */
+/* One that cannot be started at all: requests do not wait for their deadline. */
 static void test_worker_does_not_start(void **state)
 {
     struct sql_job *j;
 
     (void)state;
-    start(":quits", 100);
+    start(":quits", 60000);
     j = job(SQL_WRITE, KV_DELETE, "");
     assert_int_equal(submit(j), 503);
-    sql_job_free(j);
-    do {
-        uv_run(&loop, UV_RUN_ONCE);
-        kv_status_get(kv, &status);
-    } while (status.restarts <= SQL_FAILURES_MAX || status.pid != 0);
-    j = job(SQL_WRITE, KV_DELETE, "");
-    assert_false(sql_submit(j)); /* answered already */
-    assert_int_equal(j->answer.status, 503);
     assert_string_equal(j->answer.code, "worker_down");
+    assert_int_not_equal(sql_shortage(kv), SHORTAGE_NONE);
     sql_job_free(j);
     stop();
 }

@@ -46,7 +46,7 @@ static void be_a_daemon(void (*hang)(void), unsigned limit_ms)
         _exit(1);
     }
     usleep(2 * LIMIT_MS * 1000); /* starting takes as long as it takes */
-    watchdog_begin(&w, &loop, limit_ms);
+    watchdog_begin(&w, &loop);
     turn(&loop, 2 * LIMIT_MS);
     hang();
     turn(&loop, LIMIT_MS);

@@ -59,7 +59,7 @@ void start_thread(void *(*run)(void *arg), void *arg)
     pthread_t thread;
 
     if (pthread_create(&thread, NULL, run, arg) != 0) {
-        die("flotilla-archiver cannot start its threads");
+        die("flotilla-archiver cannot start its threads: raise the limit on processes, or free some memory");
     }
 }
 

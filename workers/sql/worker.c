@@ -94,7 +94,7 @@ int sql_worker_main(int argc, char **argv, sql_extension extension,
         if (w.any) {
             pause(); /* the daemon kills it once it has read the reason */
         }
-        return 1;
+        return WORKER_EXIT_LIBRARY;
     }
     owner_follow(dirname(dir));
     child_die_with(atoi(argv[5]));

@@ -15,6 +15,7 @@
 
 #include "lib/base/error.h"
 #include "lib/worker/log.h"
+#include "lib/worker/start.h"
 #include "workers/sql/worker.h"
 
 #define READ_SIZE (64u << 10)
@@ -238,9 +239,11 @@ void sql_slots_init(struct worker_process *w, const char *path, uint32_t node)
 
 void sql_slots_start(struct worker_process *w, void *(*thread)(void *slot))
 {
+    pthread_mutex_lock(&w->lock); /* so that no thread reports readiness before all have started */
     for (unsigned i = 0; i < w->n_slots; i++) {
         if (pthread_create(&w->slots[i].thread, NULL, thread, &w->slots[i]) != 0) {
-            out_of_memory();
+            _exit(WORKER_EXIT_THREADS);
         }
     }
+    pthread_mutex_unlock(&w->lock);
 }

@@ -225,7 +225,7 @@ static json_t *absentees(const struct peers *peers)
     for (const struct peer *p = peers->list; p < peers->list + peers->n; p++) {
         enum shortage shortage = p->troubles.shortage;
 
-        if (!p->gone && (!peer_takes_part(p) || p->no_room || (shortage != SHORTAGE_NONE && shortage != SHORTAGE_PROCESSES))) {
+        if (!p->gone && (!peer_takes_part(p) || p->no_room || (shortage != SHORTAGE_NONE && !shortage_is_of_processes(shortage)))) {
             json_array_append_new(list, json_integer(p->id));
         }
     }
