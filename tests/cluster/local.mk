@@ -129,6 +129,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_fork.py \
     tests/cluster/test_watchdog.py \
     tests/cluster/test_worker_program.py \
+    tests/cluster/test_no_processes.py \
     tests/cluster/test_run_copy.py \
     tests/cluster/test_prefer.py \
     tests/cluster/test_group_moments.py \

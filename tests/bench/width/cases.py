@@ -234,6 +234,8 @@ def nodes(d: Database) -> Iterator[Case]:
     if d.name == "small":  # once a node has left, it fails with a warning
         yield Case("status", lambda: c.flotilla("status"),
                    lambda: run("curl", "-sf", *(f"http://:{c.token}@127.0.0.1:{c.port(n)}/status" for n in (1, 2, 3))), rounds=9)
+        yield Case("readiness", lambda: d.http.ask("/readyz"), d.http.empty, rounds=9)
+        yield Case("the page: search of names", lambda: d.http.ask("/databases?search=SMALL"), d.http.empty, rounds=9)
         yield Case("cluster run", lambda: run(c.cli, "cluster", "run", "--", "sqlite3", ":memory:", "SELECT 1"),
                    lambda: run(c.daemon, "--version") + shell(":memory:", "SELECT 1"))
     yield Case(f"top, {d.name}", lambda: c.flotilla("top"),
@@ -277,6 +279,10 @@ def history(d: Database) -> Iterator[Case]:
     yield case("history --table, last 2", lambda: ["history", d.name, "--table", "t", "--count", 2],
                lambda: shell(d.plain, f"ATTACH '{d.seed}' AS s; SELECT count(*) FROM t JOIN s.t o USING (id) "
                                       "WHERE (t.n, t.text) != (o.n, o.text)"))
+    yield Case(f"the page: transactions of a table, {d.name}",
+               lambda: run("curl", "-sf", f"http://:{d.cluster.token}@127.0.0.1:{d.cluster.port(1)}/_db/{d.name}/changes"
+                                          f"?summary&table=t&from={past()[0] - 1}&to={past()[1]}"),
+               lambda: shell(d.plain, SUM, SUM), before=past)
     yield case("sql --at, first query", lambda: ["sql", d.name, QUERY, "--at", past()[0]],
                lambda: run("cp", d.seed, "plain-copy.db") + shell("plain-copy.db", QUERY), rounds=1)
     yield undo(d, f"all rows, {d.name}", UPDATE, "UPDATE t SET n = n - 1", RECORDED_S)
