@@ -8,6 +8,8 @@
 #ifndef FLOTILLA_WIPE_H
 #define FLOTILLA_WIPE_H
 
+#include <stddef.h>
+
 #include "lib/history/page_source.h"
 
 struct wipe;
@@ -21,5 +23,16 @@ int wipe_survey(struct wipe *w);
 
 /* After the survey. */
 int wipe_read(struct wipe *w, uint32_t pgno, uint8_t *page);
+
+/* The same to follow a database, from an empty one on, up to fewer than `room` pages. It takes 32 bytes for each. */
+struct wipe *wipe_new_following(uint32_t room, const char *folder, char *why);
+
+/* A transaction has written these pages, and led to that source. The next survey reads only what has changed. False:
+ * there is no room, or the page size has changed. */
+bool wipe_advance(struct wipe *w, struct page_source source, const uint32_t *written, size_t n);
+
+/* After that survey: the pages for which wipe_read may now give other bytes, some perhaps beyond the database's end.
+ * The list is valid until the next wipe_advance. Returns its length. */
+uint32_t wipe_take_changed(struct wipe *w, const uint32_t **pages);
 
 #endif
