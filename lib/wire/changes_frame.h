@@ -25,7 +25,8 @@ enum changes_form {
     FORM_LINES = 0,  /* JSON lines */
     FORM_SSE = 1,    /* server-sent events */
     FORM_FIELDS = 2, /* lib/wire/changes_ask.h */
-    FORM_SUMMARY = 4 /* added to one of the first two */
+    FORM_SUMMARY = 4, /* added to one of the first two */
+    FORM_PAGES = 8    /* lib/wire/follow.h. Its frames depend on the follower's copy, so no other source can continue */
 };
 
 enum changes_place_kind { PLACE_AFTER, PLACE_IN_TRANSACTION, PLACE_IN_SNAPSHOT };

@@ -29,6 +29,7 @@ struct changes_order
     struct changes_query query;
     struct changes_place from;
     uint64_t file_bytes_max; /* of each temporary file */
+    uint64_t copy_bytes;     /* with FORM_PAGES, the follower's request comes next */
 };
 
 #endif

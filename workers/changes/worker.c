@@ -12,8 +12,11 @@
 #include "lib/base/child.h"
 #include "lib/base/clock.h"
 #include "lib/base/error.h"
+#include "lib/base/fileio.h"
+#include "lib/wire/follow.h"
 #include "lib/worker/owner.h"
 #include "workers/changes/event.h"
+#include "workers/changes/pages.h"
 #include "lib/dialect/library.h"
 #include "lib/history/listing.h"
 #include "lib/history/reach.h"
@@ -22,6 +25,7 @@
 #define NICE 10
 #define LATE_MS 3000 /* for a parcel to arrive; after that, another node is asked */
 #define LOOK_MS 50
+#define SPARE_PAGES (1u << 18) /* a follower asks again once its database has outgrown these and half its size */
 
 struct reader
 {
@@ -162,6 +166,41 @@ static int stream(struct reader *r, const char *dir)
     return r->out.rc == FLO_OK ? rc : fail_with(r->why, r->out.rc, "%s", flo_strerror(r->out.rc));
 }
 
+/* The stream for FORM_PAGES. All steps that are due make one transaction, so that a busy page is sent once. Before a
+ * drop they are sent one by one, because nothing can be read after it. */
+static int stream_pages(struct reader *r, const char *dir, const char *folder)
+{
+    static uint8_t bytes[FOLLOW_REQUEST_MAX];
+    const struct changes_order *o = &r->order;
+    struct cursor request = cursor_of(bytes, o->copy_bytes);
+    int rc = read_all(CHANGES_WORKER_FD, bytes, request.n) == (ssize_t)request.n ? await_news(r, -1) : FLO_SHUTDOWN;
+
+    if (rc != FLO_OK || (rc = versions_open(&r->versions, dir, o->query.db, o->query.life, o->from.at.position.txid, r->why)) != FLO_OK) {
+        return rc;
+    }
+    struct versions_step step = {.after = versions_source(r->versions)};
+    struct changes_place place = {.kind = PLACE_IN_SNAPSHOT, .life = o->query.life, .at = versions_moment(r->versions)};
+    uint32_t room = step.after.n_pages + step.after.n_pages / 2 + SPARE_PAGES;
+    struct pages p = {.out = &r->out, .wipe = wipe_new_following(room, folder, r->why), .hashes = calloc(room, sizeof *p.hashes)};
+
+    output_arrive(&r->out, &place);
+    rc = p.wipe != nullptr && p.hashes != nullptr ? FLO_OK : fail_with(r->why, FLO_NOMEM, "%s", flo_strerror(FLO_NOMEM));
+    while (rc == FLO_OK) {
+        place.at = versions_moment(r->versions);
+        if (!wipe_advance(p.wipe, step.after, step.written, step.n_written)) {
+            rc = fail_with(r->why, FLO_BUSY, "the database's size has changed too much: ask again");
+        } else if (place.kind == PLACE_IN_SNAPSHOT || !is_behind(r) || r->expected_txid == CHANGES_ENDLESS) {
+            rc = pages_send(&p, step.after, place, request);
+            place.kind = PLACE_IN_TRANSACTION;
+            request.n = 0;
+        }
+        rc = rc == FLO_OK ? next_step(r, &step) : rc;
+    }
+    free(p.wipe);
+    free(p.hashes);
+    return rc;
+}
+
 /* setrlimit fails only if a limit is lower already. */
 static void limit_resources(const struct changes_order *order)
 {
@@ -194,6 +233,11 @@ int changes_worker_main(int argc, char **argv)
     output_init(&r.out, CHANGES_WORKER_FD);
     if (!library_check(why)) {
         output_fail(&r.out, fail_with(r.why, FLO_IO, "%s", why), r.why);
+    } else if (r.order.query.form == FORM_PAGES) {
+        int rc = stream_pages(&r, argv[2], folder);
+
+        /* Only a drop may sound like "gone", which ends a follower. */
+        output_fail(&r.out, rc == FLO_STALE ? FLO_MISMATCH : rc == FLO_NOTFOUND || rc == FLO_MISMATCH ? FLO_BUSY : rc, r.why);
     } else if ((r.differ = differ_new(folder, r.why)) == NULL) {
         output_fail(&r.out, FLO_NOMEM, flo_strerror(FLO_NOMEM));
     } else {
