@@ -173,6 +173,9 @@ static int add_source(struct consumer *c)
     uint64_t now = uv_now(c->node->loop);
 
     use_source(c, NULL);
+    if (c->copy != nullptr && c->copy->len == 0) {
+        return fail_with(c->why, FLO_BUFFER_FULL, "this stream has stalled, and others have taken its place");
+    }
     c->since = c->since != 0 ? c->since : now;
     if (now - all->started_at < START_MS) {
         return FLO_STALE;
@@ -191,6 +194,10 @@ static int add_source(struct consumer *c)
         return fail_with(c->why, FLO_NOMEM, "%s", flo_strerror(FLO_NOMEM));
     }
     (*link)->claim = c->claim;
+    if (c->copy != nullptr) {
+        (*link)->copy = *c->copy;
+        *c->copy = (struct buf){.max = c->copy->max};
+    }
     all->started_at = now;
     use_source(c, *link);
     return FLO_STALE;
@@ -229,7 +236,7 @@ static bool may_share(const struct consumer *c, const struct changes_source *s)
 {
     bool is_admitted = c->query.history_from == 0 || c->state == CONSUMER_READING;
 
-    return query_equal(&s->query, &c->query) &&
+    return query_equal(&s->query, &c->query) && (c->query.form != FORM_PAGES || s == c->source) &&
            (s->query.history_from == c->query.history_from || (is_admitted && s->backlog.frames.len > 0));
 }
 

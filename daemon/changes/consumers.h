@@ -26,6 +26,7 @@ struct consumer
     struct changes_query query; /* life may be 0, for the database that has the name */
     struct changes_place place; /* its txid may be CHANGES_TO_NOW */
     uint64_t to;
+    struct buf *copy; /* with FORM_PAGES: the follower's request, whose bytes its source takes over */
     struct claim claim;
     bool is_admin;
     bool is_pull; /* it ends at the newest transaction at the latest, and may be closed to come back */

@@ -67,7 +67,8 @@ static int start(struct changes_source *s)
     static const struct subprocess_kind kind = {CHANGES_WORKER_FD, CHANGES_FRAME_HEADER + CHANGES_FRAME_MAX,
                                                 on_input, on_broken, NULL};
     const char *args[] = {CHANGES_WORKER_NAME, CHANGES_WORKER_FLAG, s->node->settings.dir, NULL};
-    struct changes_order order = {s->query, s->backlog.end, upkeep_spare_bytes(s->node->upkeep) / DISK_SHARE};
+    struct changes_order order = {s->query, s->backlog.end, upkeep_spare_bytes(s->node->upkeep) / DISK_SHARE,
+                                  s->copy.len};
     int rc;
 
     if (descriptors_are_low(CHANGES_WORKER_NAME)) {
@@ -85,6 +86,12 @@ void changes_process_step(struct changes_source *s)
 
     if (rc != 0) {
         give_up(s, rc);
+        return;
+    }
+    if (s->copy.len > 0) {
+        subprocess_send(s->process, &s->copy);
+    }
+    if (s->process == nullptr) { /* that has failed */
         return;
     }
     subprocess_read(s->process, backlog_wants_more(&s->backlog));

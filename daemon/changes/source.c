@@ -11,6 +11,7 @@
 #define REMOTE_MS 5000 /* then this node's history is tried again */
 #define PAUSE_MS 1000
 #define PATIENCE_MS 20000 /* for a history that is not ready; less than an HTTP client waits for a byte */
+#define PAGES_MS 100      /* between a follower's transactions: a busy page is sent once, and the recorder rests */
 #define STUCK_MS 3600000  /* a summary of the largest transaction fits */
 
 static uint64_t now_of(const struct changes_source *s)
@@ -32,6 +33,7 @@ static void enter(struct changes_source *s, unsigned state)
 static void flush_history(struct changes_source *s, uint64_t txid)
 {
     s->newest_txid = txid;
+    s->flushed_at = now_of(s);
     s->round = history_flush(s->node->history);
 }
 
@@ -58,14 +60,16 @@ void source_free(struct changes_source *s)
 {
     enter(s, SOURCE_FAILED);
     backlog_close(&s->backlog);
+    buf_close(&s->copy);
     free(s);
 }
 
 bool source_look_at_log(struct changes_source *s)
 {
     uint64_t txid = txid_in_log(s);
+    bool is_due = s->query.form != FORM_PAGES || now_of(s) - s->flushed_at >= PAGES_MS;
 
-    if (txid != s->newest_txid && s->node->history->n_done >= s->round) {
+    if (is_due && txid != s->newest_txid && s->node->history->n_done >= s->round) {
         flush_history(s, txid);
     }
     return txid == s->newest_txid;
@@ -98,7 +102,7 @@ void source_give_up(struct changes_source *s, int rc, const char *why)
     if (s->state == SOURCE_LOCAL && rc != FLO_NOTFOUND && !is_final(rc) && rc != FLO_BUSY) {
         log_warn("changes_failed", "db=%s reason=%s", log_db(s->query.db), log_quote(why));
     }
-    if (is_final(rc) || s->query.is_for_member) {
+    if (is_final(rc) || s->query.is_for_member || s->query.form == FORM_PAGES) {
         enter(s, SOURCE_FAILED);
     } else if (s->state == SOURCE_LOCAL) {
         enter(s, SOURCE_REMOTE);

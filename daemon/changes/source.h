@@ -29,6 +29,8 @@ struct changes_source
 
     uint64_t newest_txid;      /* in this node's log; CHANGES_ENDLESS: the database was dropped */
     uint64_t round;            /* of the recorder, which takes the track there */
+    uint64_t flushed_at;
+    struct buf copy;           /* with FORM_PAGES: the follower's request, until the process has it */
     struct subprocess *process; /* NULL: none runs */
     uint64_t told_round;        /* the last one that it has heard of */
 
