@@ -8,7 +8,7 @@
  *   - answer, first: the headers are complete; whether the client may ask that is
  *     judged (access.h), and whether it has room (places.h); a body that is announced
  *     as too long is refused right here, before it is sent
- *   - answer, again: pieces of the body; kept for /api/kv and SQL, else counted and
+ *   - answer, again: pieces of the body; kept for /api/kv, SQL and followers, else counted and
  *     thrown away, since no other request has one
  *   - answer, last: the request is complete; the route makes the reply from a
  *     struct node_status
@@ -107,7 +107,7 @@ struct http
 
 static uint64_t body_max(const struct http_request *req)
 {
-    return req->kv != NULL ? sql_body_max(req->kv->service) : HTTP_BODY_MAX;
+    return req->kv != NULL ? sql_body_max(req->kv->service) : req->body.max > 0 ? req->body.max : HTTP_BODY_MAX;
 }
 
 static uint64_t read_max(const struct http_request *req)
@@ -127,7 +127,8 @@ static enum MHD_Result refuse_body(struct http_request *req)
     }
     snprintf(text, sizeof text, "the body is over %llu bytes%s",
              (unsigned long long)body_max(req),
-             req->kv == NULL                   ? "; no request needs one"
+             req->body.max > 0                 ? ""
+             : req->kv == NULL                 ? "; no request needs one"
              : req->kv->service == req->http->kv ? "; see kv-max-body"
                                               : "; nothing was written: split it into several requests");
     return http_reply_problem(req, MHD_HTTP_CONTENT_TOO_LARGE,
@@ -264,6 +265,9 @@ static enum MHD_Result take_body(struct http_request *req, const char *data,
                                  size_t n)
 {
     req->body_bytes += n;
+    if (req->refused == ACCESS_OK && buf_append(&req->body, data, n) == FLO_NOMEM) {
+        return MHD_NO;
+    }
     if (req->kv != NULL && req->kv_rc == FLO_OK) {
         req->kv_rc = sql_job_body(req->kv, data, n);
     }
@@ -331,6 +335,7 @@ static void completed(void *cls, struct MHD_Connection *c, void **data,
         if (req->kv != NULL) {
             sql_job_free(req->kv);
         }
+        buf_close(&req->body);
         free(req);
     }
     *data = NULL;

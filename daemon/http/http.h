@@ -15,6 +15,7 @@
  *   GET  /_db/NAME/pages[?at=TXID]
  *                              a line with its hash for each page
  *   GET  /_db/NAME/changes     the rows of each transaction, as a stream (http_changes.c)
+ *   POST /_db/NAME/follow      the pages that a copy outside the cluster lacks, as a stream (http_changes.c)
  *   POST /_db/NAME/sql         statements, as one transaction (http_sql.c)
  *   POST /_db/NAME/v2/pipeline, v3/pipeline, v3/cursor
  *                              the same for libSQL's clients; also below /_libsql/ (http_path.h)
@@ -37,7 +38,7 @@
 #include "daemon/status/status.h"
 #include "daemon/http/commands.h"
 
-#define HTTP_BODY_MAX (64u << 10) /* but for /api/kv and SQL; 413 over it */
+#define HTTP_BODY_MAX (64u << 10) /* but for /api/kv, SQL and followers; 413 over it */
 #define HTTP_CONNECTION_MEMORY (32u << 10) /* headers, buffers; 431 over it */
 #define HTTP_TARGET_MAX ADDRESS_MAX
 #define HTTP_BACKUP_BLOCK (64u << 10)

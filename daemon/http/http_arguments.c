@@ -22,6 +22,7 @@ static const struct rule
     {"/_db/*/pages", NULL, {"at="}},
     {"/_db/*/history", NULL, {"at=", "count=", "level="}},
     {"/_db/*/changes", NULL, {"from=", "to=", "table=*", "snapshot", "summary"}},
+    {"/_db/*/follow", NULL, {NULL}},
     {"/_db/*/top", NULL, {NULL}},
     {"/top", NULL, {NULL}},
     {"/_db/*/sql", NULL, {"at", "level", "timeout", "stream"}},

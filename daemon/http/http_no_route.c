@@ -17,7 +17,7 @@ enum MHD_Result http_reply_no_path(struct MHD_Connection *c)
                             "/events, /databases, /livez, /readyz, /metrics, /_raft/…, "
                             "/_backup, /_db, /_db/NAME, /_db/NAME/sql, /_db/NAME/v2/pipeline, "
                             "/_dropped, /_db/NAME/backup, "
-                            "/_db/NAME/pages, /_db/NAME/history, /_db/NAME/changes and, "
+                            "/_db/NAME/pages, /_db/NAME/history, /_db/NAME/changes, /_db/NAME/follow and, "
                             "with --kv, /api/kv",
                             NULL);
 }

@@ -11,6 +11,7 @@
 #include <uv.h>
 
 #include "lib/base/error.h"
+#include "lib/wire/follow.h"
 #include "lib/worker/log.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/node_status.h"
@@ -496,6 +497,7 @@ static const struct route routes[] = {
     {"/_db/*/history", SHOW, ROLE_READ, NULL, http_history},
     {"/_db/*/top", SHOW, ROLE_READ, NULL, http_top},
     {"/_db/*/changes", "GET", ROLE_READ, NULL, http_changes},
+    {"/_db/*/follow", "POST", ROLE_READ, NULL, http_changes},
     {"/_db/*/sql", "POST", ROLE_READ, NULL, http_sql}, /* and write, for those who may */
     {"/_db/*/v2/pipeline", "POST", ROLE_READ, NULL, http_sql}, /* these three, too */
     {"/_db/*/v3/pipeline", "POST", ROLE_READ, NULL, http_sql},
@@ -562,7 +564,7 @@ static const struct route *route_of(const struct http_request *req, const char *
             return r;
         }
         if (!takes_all || strchr(name, '/') == NULL || visible_find(req, name) != NULL) {
-            other = r->serve != http_changes ? r->path : other; /* released nodes create "app/changes" */
+            other = r->serve != http_changes ? r->path : other; /* released nodes create "app/changes" and "app/follow" */
             snprintf(allow + strlen(allow), HTTP_ALLOW_BYTES - strlen(allow), "%s%s",
                      allow[0] != '\0' ? ", " : "", r->methods);
         }
@@ -579,6 +581,7 @@ void http_resolve(struct http_request *req, const char *path, const char *method
         req->op = http_path_op(path);
     }
     req->is_libsql = req->op > SQL_QUERY;
+    req->body.max = req->route != NULL && strcmp(req->route->path, "/_db/*/follow") == 0 ? FOLLOW_REQUEST_MAX : 0;
 }
 
 /* The database for http_access. A route without one in its path is closed to limited tokens, unless

@@ -84,6 +84,7 @@ struct http_request
     bool path_has_nul;
     bool close_ends_body; /* see reset.h */
     uint64_t body_bytes;
+    struct buf body;       /* a follower's; for other requests its max is 0 */
     struct backup *backup; /* http_backup.c's; ended with the request */
     struct moment_request *moment; /* http_history.c's; the same */
     struct http_catch_up *catch_up; /* http_catch_up.c's; the same */
@@ -213,7 +214,7 @@ bool http_may_read_past(struct http_request *req, const char *name, enum MHD_Res
 bool http_moment(struct http_request *req, const char *name, const char *at, unsigned n_changes,
                  enum MHD_Result *result);
 
-/* http_changes.c: GET /_db/NAME/changes */
+/* http_changes.c: GET /_db/NAME/changes and POST /_db/NAME/follow */
 enum MHD_Result http_changes(struct http_request *req, const char *path, const char *name, const char *method);
 
 /* http_top.c: GET /top and /_db/NAME/top */

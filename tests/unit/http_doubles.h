@@ -132,6 +132,11 @@ int consumer_read(struct consumer *c, struct buf *out, size_t enough)
     return fail_with(c->why, FLO_UNKNOWN, "this node keeps no history");
 }
 
+uint64_t history_txid(const struct db_row *)
+{
+    abort(); /* no consumer is ever admitted */
+}
+
 const struct unknown_tables *consumer_unknown_tables(const struct consumer *c)
 {
     (void)c;

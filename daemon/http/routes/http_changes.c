@@ -4,7 +4,10 @@
  *   - MHD asks for more when the socket has taken the rest; the request is suspended while there is none
  *   - a later error is a last event. The connection is then cut, so that no client takes it for the end
  *
- * An EventSource gives up for good at any status but 200. So it gets passing errors as events, too. */
+ * An EventSource gives up for good at any status but 200. So it gets passing errors as events, too.
+ *
+ * POST /_db/NAME/follow is such a stream of pages (lib/wire/follow.h). It begins at the present, which is within every
+ * token's reach. Silence proves nothing to a follower, so the node keeps asking a majority what is committed. */
 #include <inttypes.h>
 #include <jansson.h>
 #include <stdio.h>
@@ -14,17 +17,22 @@
 #include "lib/base/error.h"
 #include "lib/history/io.h"
 #include "lib/history/track.h"
+#include "lib/wire/follow.h"
 #include "daemon/base/node.h"
 #include "daemon/changes/consumers.h"
 #include "lib/worker/event_ends.h"
 #include "lib/worker/unknown_tables.h"
+#include "daemon/history/history.h"
 #include "daemon/http/access.h"
 #include "daemon/http/reset.h"
 #include "daemon/http/status_json.h"
+#include "daemon/members/read_index.h"
 
 #define BLOCK_BYTES (32u << 10)
 #define HEARTBEAT_MS 10000
 #define JUDGE_MS 1000
+
+enum { FOLLOWER_HEARTBEAT_MS = 500, PROOF_MS = 250, PROOF_LOOK_MS = 50, PROOF_LATE_MS = 5000 };
 
 static const struct http_refusal refusals[] = {
     {FLO_IDENTITY, MHD_HTTP_FORBIDDEN, "access_ended"},
@@ -55,6 +63,11 @@ struct stream
     bool owes_unknown_tables;
     uint64_t shown_txid; /* of the client's cursor */
     uint64_t sent_at, judged_at; /* uv_now() */
+
+    /* A follower's next proof is for the uv_now() asked_at. It waits for log_index, and then for the txid before goal. */
+    uint64_t began_at, asked_at, log_index, goal;
+    uint64_t reached; /* the txid after its last commit; 0: none yet */
+    bool is_greeted;
 };
 
 static const struct http_refusal *refusal_of(int rc)
@@ -141,6 +154,7 @@ static int put_frames(struct stream *s)
             rc = put_cursor(s, &f.place, "");
         } else if (f.bytes.len > 0) {
             s->shown_txid = f.place.at.position.txid;
+            s->reached = f.place.kind == PLACE_AFTER ? s->shown_txid + 1 : s->reached;
             rc = buf_append(&s->text, f.bytes.data, f.bytes.len);
         }
     }
@@ -149,6 +163,34 @@ static int put_frames(struct stream *s)
         rc = put_filter_events(s);
     }
     return rc == FLO_OK ? rc : fail_with(s->consumer.why, rc, "%s", flo_strerror(rc));
+}
+
+/* A follower's lines that are not the worker's. The call that admits it gives no frames, so its greeting comes first. */
+static int put_proof(struct stream *s, uint64_t now)
+{
+    struct consumer *c = &s->consumer;
+    const struct db_row *row = catalog_find(c->node->catalog, c->query.db);
+    char line[DB_NAME_MAX + 64] = "";
+
+    c->wake_at = now + PROOF_LOOK_MS;
+    if (c->state == CONSUMER_CATCHING_UP || row == NULL || history_life(row) != c->query.life) {
+        return FLO_OK; /* the worker reports a drop */
+    }
+    if (s->goal == 0 && read_index_is_applied(c->node->read_index, s->asked_at, &s->log_index)) {
+        s->goal = history_txid(row) + 1;
+    }
+    if (!s->is_greeted) {
+        snprintf(line, sizeof line, "database %" PRIu64 " %" PRIu64 " %s\n", c->query.life,
+                 row->created_exact ? row->created_term : 0, c->query.db);
+        s->is_greeted = true;
+    } else if (s->goal != 0 && s->reached >= s->goal) {
+        snprintf(line, sizeof line, "proof %" PRIu64 "\n", s->asked_at - s->began_at);
+        s->asked_at = now > s->asked_at + PROOF_MS ? now : s->asked_at + PROOF_MS;
+        s->goal = s->log_index = 0;
+    } else if (s->goal == 0 && s->text.len == 0 && now > s->asked_at + PROOF_LATE_MS) {
+        return fail_with(c->why, FLO_NOLEADER, "this node is behind or cut off from a majority");
+    }
+    return put_text(s, line);
 }
 
 /* Replace the text, which was sent, with the next one, if there is any yet. */
@@ -174,11 +216,16 @@ static void refill(struct http_request *req)
             rc = put_frames(s);
         }
     }
+    if (c->copy != NULL && (rc == FLO_OK || rc == FLO_STALE)) {
+        int proved = put_proof(s, now);
+
+        rc = proved != FLO_OK ? proved : rc;
+    }
     if (rc != FLO_OK && rc != FLO_STALE) {
         s->rc = rc;
         put_error(s);
-    } else if (rc == FLO_STALE && c->state == CONSUMER_READING && c->place.n_bytes == 0 &&
-               now - s->sent_at >= HEARTBEAT_MS) {
+    } else if (rc == FLO_STALE && (c->state == CONSUMER_READING || s->is_greeted) && c->place.n_bytes == 0 &&
+               now - s->sent_at >= (s->is_greeted ? FOLLOWER_HEARTBEAT_MS : HEARTBEAT_MS)) {
         s->rc = put_heartbeat(s);
     }
 }
@@ -325,7 +372,7 @@ static bool begin_stream(struct http_request *req, const struct consumer *c)
     s->confirms_end = MHD_lookup_connection_value(req->c, MHD_HEADER_KIND, "X-Flotilla-Confirm-End") != NULL;
     /* An EventSource would otherwise never get its 204. */
     s->owes_unknown_tables = MHD_lookup_connection_value(req->c, MHD_HEADER_KIND, "Last-Event-ID") == NULL;
-    s->sent_at = s->judged_at = uv_now(req->node->loop);
+    s->sent_at = s->judged_at = s->began_at = s->asked_at = uv_now(req->node->loop);
     buf_init(&s->frames, BLOCK_BYTES + CHANGES_FRAME_HEADER + CHANGES_FRAME_MAX);
     buf_init(&s->text, 2 * s->frames.max);
     consumer_open(&s->consumer, req->node);
@@ -348,6 +395,16 @@ enum MHD_Result http_changes(struct http_request *req, const char *path, const c
         a.consumer.query.history_from = req->history_from;
         snprintf(a.consumer.query.db, sizeof a.consumer.query.db, "%s", name);
         read_arguments(req->c, &a);
+        if (req->body.max > 0 && req->body.len < FOLLOW_HEAD_BYTES) {
+            return http_kv_refuse(req, MHD_HTTP_BAD_REQUEST, "bad_request", NULL, "this route is for 'flotilla follow'");
+        }
+        if (req->body.max > 0) { /* LIFE_ANCIENT fits any life, but makes a missing database "gone" */
+            a.consumer.query.life = req->body.len > FOLLOW_HEAD_BYTES ? LIFE_ANCIENT : LIFE_UNKNOWN;
+            a.consumer.query.form = FORM_PAGES;
+            a.consumer.place = (struct changes_place){.kind = PLACE_IN_SNAPSHOT, .at.position.txid = CHANGES_TO_NOW};
+            a.consumer.to = CHANGES_ENDLESS;
+            a.consumer.copy = &req->body;
+        }
         if (a.problem != NULL) {
             return http_kv_refuse(req, MHD_HTTP_BAD_REQUEST, "bad_request", a.name, a.problem);
         }
@@ -360,7 +417,7 @@ enum MHD_Result http_changes(struct http_request *req, const char *path, const c
     if (s->rc != FLO_OK && (!is_sse(s) || refusal_of(s->rc)->http != MHD_HTTP_SERVICE_UNAVAILABLE)) {
         return http_reply_refusal(req->c, refusals, s->rc, s->consumer.why, NULL);
     }
-    if (s->rc == FLO_OK && s->consumer.state != CONSUMER_READING) {
+    if (s->rc == FLO_OK && s->consumer.state != CONSUMER_READING && !s->is_greeted) {
         http_suspend(req);
         return MHD_YES;
     }
