@@ -12,6 +12,7 @@
 #include "lib/base/error.h"
 
 #define SILENCE_MS 25000 /* two heartbeats are missing */
+#define FOLLOWER_SILENCE_MS 5000
 #define AGAIN_MS 250
 #define LINE_BYTES_MAX UINT32_MAX /* SQLite's largest row, before and after, in hexadecimal */
 
@@ -25,6 +26,7 @@ struct request
     struct buf line;
     long status;
     uint64_t heard_at;
+    curl_off_t n_sent;
     bool needs_socket; /* see fetch.h */
     bool has_worked; /* an event or a heartbeat has come */
     enum ending ending;
@@ -68,6 +70,7 @@ static void take_error(struct request *r, json_t *answer)
                                             "disk_full", "not_yet"};
     const char *code = json_text(answer, "error.code", ""), *advice = login_advice(code);
 
+    r->consumer->is_denied |= r->status == 401 || r->status == 403 || strcmp(code, "gone") == 0;
     r->ending = r->status > 500 ? END_INTERRUPTED : END_REFUSED;
     for (size_t i = 0; i < sizeof transient / sizeof *transient; i++) {
         if (strcmp(code, transient[i]) == 0) {
@@ -94,11 +97,12 @@ static void take_line(struct request *r)
     const char *cursor = json_text(event, "cursor", "");
     struct consumer *c = r->consumer;
 
-    if (r->status != 200 || cursor[0] == '\0' || strlen(cursor) >= sizeof c->from) {
+    if (r->status != 200 || (c->make_request != NULL ? event != NULL : cursor[0] == '\0') || strlen(cursor) >= sizeof c->from) {
         take_error(r, event);
     } else {
         r->line.data[r->line.len - 1] = '\0';
-        r->has_worked = true;
+        r->has_worked |= strncmp((char *)r->line.data, "database ", 9) != 0; /* a node greets before it reads anything */
+        c->is_denied = false;
         r->rc = only_confirms_end(c, event) ? CONSUMER_GO_ON : c->on_event(c->data, event, (char *)r->line.data);
         if (r->rc != CONSUMER_GO_ON) {
             r->ending = END_DONE;
@@ -136,9 +140,17 @@ static size_t on_data(char *data, size_t size, size_t n, void *arg)
 static int on_tick(void *arg, curl_off_t to_get, curl_off_t got, curl_off_t to_send, curl_off_t sent)
 {
     struct request *r = arg;
+    const struct consumer *c = r->consumer;
+    uint64_t now = now_ms(), silent_ms = sent > r->n_sent ? 0 : now - r->heard_at;
 
-    (void)to_get, (void)got, (void)to_send, (void)sent;
-    if (r->ending == END_NONE && now_ms() - r->heard_at > SILENCE_MS) {
+    (void)to_get, (void)got;
+    if (r->ending == END_NONE && c->on_tick != NULL &&
+        (r->rc = c->on_tick(c->data, sent < to_send && r->status == 0)) != CONSUMER_GO_ON) {
+        r->ending = END_DONE;
+    }
+    r->n_sent = sent;
+    r->heard_at = now_ms() - silent_ms; /* without the time of that call */
+    if (r->ending == END_NONE && silent_ms > (c->on_tick != NULL ? FOLLOWER_SILENCE_MS : SILENCE_MS)) {
         end(r, END_INTERRUPTED, "the node has stopped answering");
     }
     return r->ending != END_NONE;
@@ -157,7 +169,7 @@ static void add_argument(char **route, const char *name, const char *value)
 
 static char *route_of(const struct consumer *c)
 {
-    char *route = database_route(c->db, "/changes");
+    char *route = database_route(c->db, c->make_request != NULL ? "/follow" : "/changes");
 
     if (c->from[0] != '\0') {
         add_argument(&route, "from", c->from);
@@ -195,12 +207,18 @@ static void ask_node(struct consumer *c, struct request *r)
     static CURL *curl; /* keeps the connection of a stream that was read to its end: a handshake takes longer than a request */
     char error[FETCH_ERROR_BYTES] = "", *route = route_of(c);
     struct curl_slist *headers = must(curl_slist_append(NULL, "X-Flotilla-Confirm-End: yes"));
+    struct buf body = {};
     CURLcode code;
 
     curl = curl != NULL ? curl : must(curl_easy_init());
     *r = (struct request){.consumer = c, .curl = curl, .heard_at = now_ms()};
     buf_init(&r->line, LINE_BYTES_MAX);
     fetch_prepare(r->curl, c->nodes->http[c->node], route, error);
+    if (c->make_request != NULL) {
+        c->make_request(c->data, &body);
+        curl_easy_setopt(r->curl, CURLOPT_POSTFIELDSIZE, (long)body.len);
+        curl_easy_setopt(r->curl, CURLOPT_POSTFIELDS, body.data);
+    }
     curl_easy_setopt(r->curl, CURLOPT_HTTPHEADER, headers);
     curl_easy_setopt(r->curl, CURLOPT_WRITEFUNCTION, on_data);
     curl_easy_setopt(r->curl, CURLOPT_WRITEDATA, r);
@@ -227,6 +245,7 @@ static void ask_node(struct consumer *c, struct request *r)
     curl_easy_reset(r->curl);
     curl_slist_free_all(headers);
     buf_close(&r->line);
+    buf_close(&body);
     free(route);
 }
 

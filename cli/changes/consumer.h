@@ -6,6 +6,7 @@
 #define FLOTILLA_CLI_CONSUMER_H
 
 #include "cli/base/targets.h"
+#include "lib/base/buf.h"
 
 #define CONSUMER_TIMEOUT_S 30
 #define CONSUMER_CURSOR_BYTES 128
@@ -26,6 +27,11 @@ struct consumer
     /* Returns CONSUMER_GO_ON, or the result of consumer_read. The event and its line are borrowed. */
     int (*on_event)(void *data, json_t *event, const char *line);
     void *data;
+
+    /* Only for POST /_db/NAME/follow, whose lines come without an event. on_tick returns as on_event does. */
+    void (*make_request)(void *data, struct buf *out);
+    int (*on_tick)(void *data, bool is_sending);
+    bool is_denied; /* since the last line, a node has refused the caller or said "gone" */
 };
 
 /* The transactions after `from`, up to `to`. */
