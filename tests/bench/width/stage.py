@@ -62,6 +62,17 @@ class Cluster:
     def flotilla(self, *argv: object, node: int = 1, **files: str) -> float:
         return run(self.cli, *argv, "--dir", f"n{node}", **files)
 
+    def follow(self, database: str, path: str) -> float:
+        """Until the copy is current and on disk."""
+        begun = time.perf_counter()
+        since, note = time.time(), pathlib.Path(f"{path}-follow")
+        with subprocess.Popen([self.cli, "follow", database, path, "--dir", "n1"], stdout=subprocess.DEVNULL) as p:
+            try:
+                wait_for("a current copy", lambda: note.exists() and note.stat().st_mtime > since, STOP_S)
+                return time.perf_counter() - begun
+            finally:
+                p.terminate()
+
     def add_node(self, *argv: str) -> float:
         self.n_nodes += 1
         return self.flotilla(*argv, "--address", f"127.0.0.1:{self.base + 10 * self.n_nodes}", node=self.n_nodes)
