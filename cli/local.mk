@@ -33,6 +33,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) $(undo_sources) \
     cli/changes/show.c cli/changes/show.h \
     cli/cluster/cmd_cluster_start.c cli/cluster/cmd_cluster_stop.c cli/cluster/proxy.c cli/cluster/proxy.h \
     cli/cluster/start.h cli/cluster/start_directories.c cli/cluster/start_report.c \
+    cli/follow/cmd_follow.c cli/follow/copy.c cli/follow/copy.h \
     cli/setup/address.c cli/setup/cmd_fork.c cli/setup/cmd_init.c cli/setup/cmd_invite.c cli/setup/cmd_join.c \
     cli/setup/cmd_leave.c cli/setup/cmd_node.c cli/setup/directory.c cli/setup/introduce.c cli/setup/ready.c \
     cli/setup/service.c cli/setup/settings.c cli/setup/setup.h \

@@ -55,6 +55,7 @@ static const struct cli_command commands[] = {
     {"program", "manage the programs that run on one node at a time", cmd_program},
     {"history", "list the moments that can be restored; check an archive", cmd_history},
     {"changes", "show or follow the rows that transactions change", cmd_changes},
+    {"follow", "keep a read-only copy of a database outside the cluster", cmd_follow},
     {"undo", "take back transactions, and keep later writes", cmd_undo},
     {"restore", "take a database back to a moment, an archive or a file", cmd_restore},
     {"cert", "certificates and keys for the nodes: encryption", cmd_cert},

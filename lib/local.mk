@@ -41,7 +41,7 @@ core_sources = \
     lib/replica/replica_restore.c lib/replica/replica_seed.c lib/replica/replica_touched.c lib/replica/replica_view.c \
     lib/replica/replica_xattr.c lib/replica/replica_xattr.h \
     lib/wire/address.c lib/wire/address.h lib/wire/changes_ask.c lib/wire/changes_ask.h \
-    lib/wire/changes_frame.c lib/wire/changes_frame.h lib/wire/client.c lib/wire/client.h \
+    lib/wire/changes_frame.c lib/wire/changes_frame.h lib/wire/client.c lib/wire/client.h lib/wire/follow.h \
     lib/wire/frames.c lib/wire/frames.h lib/wire/handshake.c lib/wire/handshake.h \
     lib/wire/moment_ask.c lib/wire/moment_ask.h lib/wire/pages.c lib/wire/pages.h lib/wire/secure.c lib/wire/secure.h \
     lib/wire/wire.c lib/wire/wire.h

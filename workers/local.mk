@@ -7,6 +7,7 @@ workers_libworkers_a_SOURCES = \
     workers/archiver/feed_look.c workers/archiver/probe.c workers/archiver/probe.h \
     workers/changes/differ.c workers/changes/differ.h workers/changes/event.c workers/changes/event.h \
     workers/changes/key_file.c workers/changes/key_file.h workers/changes/output.c workers/changes/output.h \
+    workers/changes/pages.c workers/changes/pages.h \
     workers/changes/rows.c workers/changes/rows.h workers/changes/table_watch.c workers/changes/table_watch.h \
     workers/changes/worker.c workers/changes/worker.h \
     workers/kv/kv_entry.c workers/kv/kv_entry.h workers/kv/kv_read.c workers/kv/kv_table.c workers/kv/kv_table.h \

@@ -61,6 +61,7 @@ int cmd_program(int argc, char **argv);
 int cmd_restore(int argc, char **argv);
 int cmd_history(int argc, char **argv);
 int cmd_changes(int argc, char **argv);
+int cmd_follow(int argc, char **argv);
 int cmd_undo(int argc, char **argv);
 int cmd_flood(int argc, char **argv);
 int cmd_burst(int argc, char **argv);

@@ -134,6 +134,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_prefer.py \
     tests/cluster/test_group_moments.py \
     tests/cluster/test_changes_command.py \
+    tests/cluster/test_follow.py \
     tests/cluster/test_failover.py \
     tests/cluster/test_closed.py \
     tests/cluster/test_hosts.py \

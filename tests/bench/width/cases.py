@@ -199,8 +199,8 @@ def sql(d: Database) -> Iterator[Case]:
 
 
 def remove_copies() -> None:
-    for name in ("copy.db", "plain-copy.db"):
-        pathlib.Path(name).unlink(missing_ok=True)
+    for path in (*pathlib.Path().glob("followed.db*"), pathlib.Path("copy.db"), pathlib.Path("plain-copy.db")):
+        path.unlink(missing_ok=True)
 
 
 def restore_plain(d: Database) -> float:
@@ -219,6 +219,10 @@ def files(d: Database) -> Iterator[Case]:
     yield Case(f"create, {d.name}", lambda: flotilla("create", "other"), lambda: shell("plain-copy.db", "PRAGMA journal_mode=WAL"),
                before=remove_copies, after=drop)
     yield Case(f"import, {d.name}", add, lambda: shell(d.seed, CHECK) + copy(d.seed), after=drop)
+    yield Case(f"follow, first copy, {d.name}", lambda: d.cluster.follow(d.name, "followed.db"), lambda: copy(d.seed),
+               after=remove_copies)
+    yield Case(f"follow, resumed, {d.name}", lambda: d.cluster.follow(d.name, "followed.db"), lambda: run("cmp", d.seed, "followed.db.seed"),
+               before=lambda: (d.cluster.follow(d.name, "followed.db"), shutil.copy(d.seed, "followed.db.seed")), after=remove_copies)
     yield Case(f"backup, {d.name}", lambda: flotilla("backup", d.name, "copy.db"),
                lambda: shell(d.plain, ".backup plain-copy.db") + shell("plain-copy.db", CHECK), before=remove_copies)
     yield Case(f"restore from a file, {d.name}", lambda: flotilla("restore", d.seed, d.name, "--yes"), lambda: restore_plain(d))
