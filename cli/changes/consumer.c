@@ -97,11 +97,12 @@ static void take_line(struct request *r)
     const char *cursor = json_text(event, "cursor", "");
     struct consumer *c = r->consumer;
 
-    if (r->status != 200 || (c->make_request != NULL ? event != NULL : cursor[0] == '\0') || strlen(cursor) >= sizeof c->from) {
+    if (r->status != 200 || (c->make_request != NULL ? event != NULL : cursor[0] == '\0') ||
+        strlen(cursor) >= sizeof c->from) {
         take_error(r, event);
     } else {
         r->line.data[r->line.len - 1] = '\0';
-        r->has_worked |= strncmp((char *)r->line.data, "database ", 9) != 0; /* a node greets before it reads anything */
+        r->has_worked |= strncmp((char *)r->line.data, "database ", 9) != 0; /* a mere greeting */
         c->is_denied = false;
         r->rc = only_confirms_end(c, event) ? CONSUMER_GO_ON : c->on_event(c->data, event, (char *)r->line.data);
         if (r->rc != CONSUMER_GO_ON) {

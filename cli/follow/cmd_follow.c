@@ -55,7 +55,8 @@ static void show(struct follower *f)
         printf("{\"txid\":\"%" PRIu64 "\",\"lag_ms\":%s}\n", txid, f->copy.current_at != 0 ? lag : "null");
     } else {
         snprintf(lag, sizeof lag, "%.1f s", (double)lag_ms / 1000);
-        say(stdout, "transaction %" PRIu64 ", lag %s%s", txid, f->copy.current_at != 0 ? lag : "unknown", is_live ? "" : "\n");
+        say(stdout, "transaction %" PRIu64 ", lag %s%s", txid, f->copy.current_at != 0 ? lag : "unknown",
+            is_live ? "" : "\n");
     }
     fflush(stdout);
     cli_shows_progress = is_live;

@@ -56,7 +56,8 @@ static bool stamp(const struct copy *c, const char *note)
 {
     const struct timespec at = {c->current_at / 1000, c->current_at % 1000 * 1'000'000};
 
-    return utimensat(AT_FDCWD, note, (struct timespec[]){at, at}, AT_SYMLINK_NOFOLLOW) == 0 || fail(note, strerror(errno));
+    return utimensat(AT_FDCWD, note, (struct timespec[]){at, at}, AT_SYMLINK_NOFOLLOW) == 0 ||
+           fail(note, strerror(errno));
 }
 
 /* It gets its name last, because the time of a new file would claim that the copy is current. */
@@ -196,7 +197,8 @@ int copy_take_change(struct copy *c, const char *line)
     uint32_t size = 0, number = 0;
     size_t n = 0;
     int at = 0, rc = FLO_OK;
-    bool is_commit = sscanf(line, "commit %u %u %" SCNu64 " %" SCNu64, &size, &number, &after.txid, &after.checksum) == 4;
+    bool is_commit =
+        sscanf(line, "commit %u %u %" SCNu64 " %" SCNu64, &size, &number, &after.txid, &after.checksum) == 4;
 
     if (is_commit && after.txid < c->txid) {
         refuse(c->path, "has transactions that the cluster has lost");

@@ -255,7 +255,8 @@ static int find_last_rowid(struct wipe *w, uint32_t pgno, int64_t *rowid)
     int rc = FLO_OK;
 
     for (int depth = 0; rc == FLO_OK && !t->has_last_rowid; depth++) {
-        rc = depth > BTREE_DEPTH_MAX ? side_damaged(&w->side, pgno, "lies too deep") : btree_load(&w->side, pgno, &w->leaf);
+        rc = depth > BTREE_DEPTH_MAX ? side_damaged(&w->side, pgno, "lies too deep")
+                                     : btree_load(&w->side, pgno, &w->leaf);
         if (rc == FLO_OK && !w->leaf.is_leaf) {
             pgno = btree_child(&w->side, &w->leaf, w->leaf.n_cells);
         } else if (rc == FLO_OK) {

@@ -13,7 +13,8 @@
 
 #include <stdint.h>
 
-enum { FOLLOW_RANGES_MAX = 1 << 16, FOLLOW_HEAD_BYTES = 16, FOLLOW_REQUEST_MAX = FOLLOW_HEAD_BYTES + 8 * FOLLOW_RANGES_MAX };
+enum { FOLLOW_RANGES_MAX = 1 << 16, FOLLOW_HEAD_BYTES = 16 };
+enum { FOLLOW_REQUEST_MAX = FOLLOW_HEAD_BYTES + 8 * FOLLOW_RANGES_MAX };
 
 static inline uint64_t follow_range_pages(uint64_t n_pages)
 {

@@ -175,16 +175,22 @@ static int stream_pages(struct reader *r, const char *dir, const char *folder)
     struct cursor request = cursor_of(bytes, o->copy_bytes);
     int rc = read_all(CHANGES_WORKER_FD, bytes, request.n) == (ssize_t)request.n ? await_news(r, -1) : FLO_SHUTDOWN;
 
-    if (rc != FLO_OK || (rc = versions_open(&r->versions, dir, o->query.db, o->query.life, o->from.at.position.txid, r->why)) != FLO_OK) {
+    if (rc == FLO_OK) {
+        rc = versions_open(&r->versions, dir, o->query.db, o->query.life, o->from.at.position.txid, r->why);
+    }
+    if (rc != FLO_OK) {
         return rc;
     }
     struct versions_step step = {.after = versions_source(r->versions)};
     struct changes_place place = {.kind = PLACE_IN_SNAPSHOT, .life = o->query.life, .at = versions_moment(r->versions)};
     uint32_t room = step.after.n_pages + step.after.n_pages / 2 + SPARE_PAGES;
-    struct pages p = {.out = &r->out, .wipe = wipe_new_following(room, folder, r->why), .hashes = calloc(room, sizeof *p.hashes)};
+    struct pages p = {.out = &r->out, .wipe = wipe_new_following(room, folder, r->why),
+                      .hashes = calloc(room, sizeof *p.hashes)};
 
     output_arrive(&r->out, &place);
-    rc = p.wipe != nullptr && p.hashes != nullptr ? FLO_OK : fail_with(r->why, FLO_NOMEM, "%s", flo_strerror(FLO_NOMEM));
+    if (p.wipe == nullptr || p.hashes == nullptr) {
+        rc = fail_with(r->why, FLO_NOMEM, "%s", flo_strerror(FLO_NOMEM));
+    }
     while (rc == FLO_OK) {
         place.at = versions_moment(r->versions);
         if (!wipe_advance(p.wipe, step.after, step.written, step.n_written)) {
@@ -237,7 +243,8 @@ int changes_worker_main(int argc, char **argv)
         int rc = stream_pages(&r, argv[2], folder);
 
         /* Only a drop may sound like "gone", which ends a follower. */
-        output_fail(&r.out, rc == FLO_STALE ? FLO_MISMATCH : rc == FLO_NOTFOUND || rc == FLO_MISMATCH ? FLO_BUSY : rc, r.why);
+        rc = rc == FLO_NOTFOUND || rc == FLO_MISMATCH ? FLO_BUSY : rc;
+        output_fail(&r.out, rc == FLO_STALE ? FLO_MISMATCH : rc, r.why);
     } else if ((r.differ = differ_new(folder, r.why)) == NULL) {
         output_fail(&r.out, FLO_NOMEM, flo_strerror(FLO_NOMEM));
     } else {
