@@ -14,6 +14,7 @@
  *   GET  /_db/NAME/backup      the database as an SQLite file (http_backup.c)
  *   GET  /_db/NAME/pages[?at=TXID]
  *                              a line with its hash for each page
+ *   GET  /top, /_db/NAME/top   who has the write lock, and where a commit's time goes (http_top.c)
  *   GET  /_db/NAME/changes     the rows of each transaction, as a stream (http_changes.c)
  *   POST /_db/NAME/follow      the pages that a copy outside the cluster lacks, as a stream (http_changes.c)
  *   POST /_db/NAME/sql         statements, as one transaction (http_sql.c)

@@ -14,7 +14,7 @@ enum MHD_Result http_reply_no_path(struct MHD_Connection *c)
 {
     return http_reply_error(c, MHD_HTTP_NOT_FOUND, "not_found",
                             "no such path; the paths are / (for browsers), /status, /history, "
-                            "/events, /databases, /livez, /readyz, /metrics, /_raft/…, "
+                            "/events, /databases, /top, /livez, /readyz, /metrics, /_raft/…, "
                             "/_backup, /_db, /_db/NAME, /_db/NAME/sql, /_db/NAME/v2/pipeline, "
                             "/_dropped, /_db/NAME/backup, "
                             "/_db/NAME/pages, /_db/NAME/history, /_db/NAME/changes, /_db/NAME/follow and, "

@@ -564,7 +564,8 @@ static const struct route *route_of(const struct http_request *req, const char *
             return r;
         }
         if (!takes_all || strchr(name, '/') == NULL || visible_find(req, name) != NULL) {
-            other = r->serve != http_changes ? r->path : other; /* released nodes create "app/changes" and "app/follow" */
+            /* Released nodes create "app/changes", "app/follow" and "app/top". */
+            other = r->serve != http_changes && r->serve != http_top ? r->path : other;
             snprintf(allow + strlen(allow), HTTP_ALLOW_BYTES - strlen(allow), "%s%s",
                      allow[0] != '\0' ? ", " : "", r->methods);
         }

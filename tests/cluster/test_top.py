@@ -147,6 +147,9 @@ class TestTop(TopTest):
         self.assertNotIn(b"\x1b[31m", seen)
         self.assertEqual(self.top(self.database)["now"][0]["label"], "?[31m<b>é?")
 
+    def test_a_database_may_be_called_like_the_route(self):
+        self.assertEqual(self.cluster[1].http(f"/_db/{self.database}/top", "PUT", limit=60)[0], 201)
+
     def test_bad_input(self):
         self.assertIn("no such database", self.cli("top", "nothing", code=REFUSED))
         self.assertIn("--interval", self.cli("top", "--interval", "soon", code=USAGE))

@@ -9,6 +9,7 @@ FUZZ_TARGETS = \
     tests/fuzz/fuzz_cursor \
     tests/fuzz/fuzz_differ \
     tests/fuzz/fuzz_entry \
+    tests/fuzz/fuzz_follow \
     tests/fuzz/fuzz_handshake \
     tests/fuzz/fuzz_history \
     tests/fuzz/fuzz_http \
@@ -39,6 +40,7 @@ REPLAY = tests/fuzz/replay.c tests/fuzz/fuzz.h
 FUZZ_FIXTURE = tests/fuzz/fixture.c tests/fuzz/fixture.h
 FUZZ_PROMPT = cli/base/text.c cli/sql/cell.c cli/sql/csv.c cli/sql/file.c cli/sql/load.c cli/sql/sheet.c cli/sql/split.c \
     cli/sql/text.c
+FUZZ_FOLLOW = cli/base/files.c cli/follow/copy.c
 FUZZ_UNDO = cli/base/fetch.c cli/base/local_socket.c cli/changes/show.c $(undo_sources)
 tests_fuzz_fuzz_access_SOURCES = tests/fuzz/fuzz_access.c $(REPLAY)
 tests_fuzz_fuzz_age_SOURCES = tests/fuzz/fuzz_age.c $(REPLAY)
@@ -46,6 +48,7 @@ tests_fuzz_fuzz_cursor_SOURCES = tests/fuzz/fuzz_cursor.c $(REPLAY)
 tests_fuzz_fuzz_csv_SOURCES = tests/fuzz/fuzz_csv.c cli/sql/csv.c $(REPLAY)
 tests_fuzz_fuzz_differ_SOURCES = tests/fuzz/fuzz_differ.c $(REPLAY)
 tests_fuzz_fuzz_entry_SOURCES = tests/fuzz/fuzz_entry.c $(REPLAY)
+tests_fuzz_fuzz_follow_SOURCES = tests/fuzz/fuzz_follow.c $(FUZZ_FOLLOW) cli/base/text.c $(REPLAY) $(FUZZ_FIXTURE)
 tests_fuzz_fuzz_handshake_SOURCES = tests/fuzz/fuzz_handshake.c $(REPLAY)
 tests_fuzz_fuzz_history_SOURCES = tests/fuzz/fuzz_history.c $(REPLAY)
 tests_fuzz_fuzz_http_SOURCES = tests/fuzz/fuzz_http.c tests/unit/http_doubles.h $(REPLAY)
@@ -83,7 +86,7 @@ FUZZ_LIBRARY = $(patsubst %.c,fuzz-build/%.o,$(filter %.c, \
     $(lib_libcore_a_SOURCES) $(lib_trust_libtrust_a_SOURCES) $(lib_btree_libbtree_a_SOURCES) \
     $(lib_history_libtrack_a_SOURCES) $(lib_archive_libstore_a_SOURCES) $(daemon_libdaemon_a_SOURCES) \
     $(lib_worker_libworker_a_SOURCES) $(workers_libworkers_a_SOURCES)) \
-    $(filter %.c,$(lib_dialect_libdialect_a_SOURCES)) $(FUZZ_PROMPT) $(FUZZ_UNDO) tests/fuzz/fixture.c)
+    $(filter %.c,$(lib_dialect_libdialect_a_SOURCES)) $(FUZZ_PROMPT) $(FUZZ_UNDO) $(FUZZ_FOLLOW) tests/fuzz/fixture.c)
 
 fuzz-build/%.o: $(srcdir)/%.c
 	@mkdir -p $(@D)
