@@ -4,7 +4,7 @@
  *  - only pages that exist are read, and every step ends
  *  - every change is well formed, and an update changes a value but not the key
  *  - a step succeeds, or says what is wrong with the database
- *  - wiping (lib/btree/wipe.h) ends, too, and stays within the pages */
+ *  - wiping (lib/btree/wipe.h) ends, too, and stays within the pages, also when it follows the transactions */
 #include <stdlib.h>
 #include <string.h>
 #include <xxhash.h>
@@ -80,9 +80,8 @@ static int take_row(void *data, const struct row_change *c)
     return FLO_OK;
 }
 
-static int step(struct differ *d, struct image *before, struct image *after)
+static size_t list_written(const struct image *before, const struct image *after, uint32_t written[PAGES_MAX])
 {
-    uint32_t written[PAGES_MAX];
     size_t n = 0;
 
     for (uint32_t i = 0; i < after->n_pages; i++) {
@@ -90,9 +89,35 @@ static int step(struct differ *d, struct image *before, struct image *after)
             written[n++] = i + 1;
         }
     }
+    return n;
+}
+
+static int step(struct differ *d, struct image *before, struct image *after)
+{
+    uint32_t written[PAGES_MAX];
+    size_t n = list_written(before, after, written);
+
     return differ_step(d, &(struct page_source){read_page, before, PAGE_BYTES, before->n_pages},
                        &(struct page_source){read_page, after, PAGE_BYTES, after->n_pages}, written, n,
                        &(struct differ_sink){NULL, wants_rows, take_schema, take_row, false});
+}
+
+/* False: the database is damaged, which ends a follower's stream. */
+static bool follow(struct wipe *w, const struct image *before, struct image *after)
+{
+    uint32_t written[PAGES_MAX];
+    uint8_t page[PAGE_BYTES];
+    const uint32_t *changed;
+    int rc;
+
+    REQUIRE(wipe_advance(w, (struct page_source){read_page, after, PAGE_BYTES, after->n_pages}, written,
+                         list_written(before, after, written)));
+    rc = wipe_survey(w);
+    for (uint32_t i = 0, n = wipe_take_changed(w, &changed); rc == FLO_OK && i < n; i++) {
+        rc = changed[i] <= after->n_pages ? wipe_read(w, changed[i], page) : FLO_OK;
+    }
+    REQUIRE(rc == FLO_OK || rc == FLO_CORRUPT);
+    return rc == FLO_OK;
 }
 
 static void wipe(struct image *image)
@@ -114,6 +139,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     struct image before = {0}, after = {0};
     char why[MOMENT_WHY_BYTES];
     struct differ *d = NULL;
+    struct wipe *following = wipe_new_following(PAGES_MAX, "/tmp", why);
+    bool follows = true;
     int rc = FLO_OK;
 
     for (; n > PAGE_BYTES; data += 1 + PAGE_BYTES, n -= 1 + PAGE_BYTES) {
@@ -130,8 +157,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         rc = step(d, &before, &after);
         REQUIRE(rc == FLO_OK || ((rc == FLO_CORRUPT || rc == FLO_VERSION) && why[0] != '\0'));
         wipe(&after);
+        follows = follows && follow(following, &before, &after);
         before = after;
     }
     differ_free(d);
+    free(following);
     return 0;
 }

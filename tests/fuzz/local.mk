@@ -40,7 +40,7 @@ REPLAY = tests/fuzz/replay.c tests/fuzz/fuzz.h
 FUZZ_FIXTURE = tests/fuzz/fixture.c tests/fuzz/fixture.h
 FUZZ_PROMPT = cli/base/text.c cli/sql/cell.c cli/sql/csv.c cli/sql/file.c cli/sql/load.c cli/sql/sheet.c cli/sql/split.c \
     cli/sql/text.c
-FUZZ_FOLLOW = cli/base/files.c cli/follow/copy.c
+FUZZ_FOLLOW = cli/base/files.c cli/base/trusted.c cli/follow/copy.c
 FUZZ_UNDO = cli/base/fetch.c cli/base/local_socket.c cli/changes/show.c $(undo_sources)
 tests_fuzz_fuzz_access_SOURCES = tests/fuzz/fuzz_access.c $(REPLAY)
 tests_fuzz_fuzz_age_SOURCES = tests/fuzz/fuzz_age.c $(REPLAY)
