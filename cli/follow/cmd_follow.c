@@ -73,6 +73,7 @@ static int on_tick(void *data, bool is_sending)
             return STOP;
         }
         f->kept_up_at = now_ms();
+        f->began_at += f->has_proof; /* or the lag would grow for ever if this clock runs faster */
     }
     show(f);
     return is_stopping ? STOP : CONSUMER_GO_ON;
@@ -153,6 +154,9 @@ int cmd_follow(int argc, char **argv)
                          .make_request = make_request, .on_tick = on_tick};
 
     f = (struct follower){.as_json = a.json, .shown_at = now_ms()};
+    if (signal(SIGHUP, on_signal) == SIG_IGN) { /* nohup */
+        signal(SIGHUP, SIG_IGN);
+    }
     signal(SIGINT, on_signal);
     signal(SIGTERM, on_signal);
     rc = copy_open(&f.copy, a.words[1]) ? follow(&f, &c) : CLI_REFUSED;

@@ -90,8 +90,8 @@ static bool open_replica(struct copy *c)
     if (!check(c, rc) || (r->foreign && !refuse(c->path, CHANGED)) || !check(c, replica_rehash(r))) {
         return false;
     }
-    /* After a power loss any content passes as ours. If the file may be another one, it is set aside first. */
-    r->foreign = !is_marked && (r->state == REPLICA_SUSPECT || r->state == REPLICA_BROKEN);
+    /* After a power loss any content passes as ours. Somebody may have written it, so it is set aside first. */
+    r->foreign = r->state == REPLICA_SUSPECT || r->state == REPLICA_BROKEN;
     r->errmsg[0] = '\0';
     c->txid = MAX(r->position.txid, r->was_at);
     return true;
@@ -159,12 +159,15 @@ void copy_make_request(struct copy *c, struct buf *out)
     struct replica *r = &c->replica;
     const uint64_t *hashes = r->state != REPLICA_PRISTINE ? replica_hashes(r) : nullptr;
     uint64_t n_pages = hashes != nullptr ? r->n_pages : 0, sum = 0;
+    struct log_place entry = r->state != REPLICA_PRISTINE ? replica_entry(c->dir, c->name, 0) : (struct log_place){};
 
     if (c->is_in_transaction) {
         replica_replace_abort(r);
         c->is_in_transaction = false;
     }
     *out = (struct buf){.data = mem_zero(FOLLOW_REQUEST_MAX, 1), .cap = FOLLOW_REQUEST_MAX, .max = FOLLOW_REQUEST_MAX};
+    (void)buf_put_u64(out, entry.index);
+    (void)buf_put_u64(out, entry.term);
     (void)buf_put_u64(out, r->page_size);
     (void)buf_put_u64(out, n_pages);
     for (uint64_t pgno = 1; pgno <= n_pages; pgno++) {
@@ -200,6 +203,9 @@ int copy_take_change(struct copy *c, const char *line)
     bool is_commit =
         sscanf(line, "commit %u %u %" SCNu64 " %" SCNu64, &size, &number, &after.txid, &after.checksum) == 4;
 
+    if (sscanf(line, "entry %" SCNu64 " %" SCNu64, &c->entry.index, &c->entry.term) == 2) {
+        return FLO_OK;
+    }
     if (is_commit && after.txid < c->txid) {
         refuse(c->path, "has transactions that the cluster has lost");
         return FLO_STALE;
@@ -215,10 +221,17 @@ int copy_take_change(struct copy *c, const char *line)
     if (!page_size_valid(size) || n > size || number == 0 || (c->is_in_transaction && size != r->page_size)) {
         return FLO_MISMATCH;
     }
+    if (r->state == REPLICA_GOOD && size != r->page_size) { /* the file would be emptied first */
+        refuse(c->path, "has another page size than the database");
+        return FLO_STALE;
+    }
     if (!c->is_in_transaction && (!is_untouched(c) || !check(c, replica_replace_begin(r, size)))) {
         return FLO_IO;
     }
     memset(page + n, 0, size - n);
+    if (is_commit && c->entry.index != 0) {
+        replica_note_entry(r, c->entry);
+    }
     c->is_in_transaction = !is_commit;
     rc = is_commit ? replica_replace_commit(r, number, after) : replica_replace_page(r, number, page);
     c->txid = MAX(c->txid, r->position.txid);

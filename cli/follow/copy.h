@@ -11,6 +11,7 @@ struct copy
     char *path, *dir, *note, name[DB_NAME_MAX + 1];
     struct replica replica; /* a new one is opened only once a node has such a database */
     uint64_t txid;          /* the highest one that the file has had */
+    struct log_place entry; /* that the node has named last */
     int64_t current_at;     /* wall_ms() up to which it is known to have all commits; 0: never */
     bool is_in_transaction;
 };

@@ -296,6 +296,11 @@ bool db_is_overruled(const struct db *db);
  * copy than those that the cluster went on from, and what this one has may be nowhere else. */
 bool db_has_strayed(const struct db *db);
 
+/* For copies outside the cluster: an entry that includes the database's last transaction, with term 0 if that is
+ * forgotten. And is an entry part of the log that counts? */
+struct log_place db_last_entry(const struct node *n, const struct db_row *row);
+bool db_log_has(const struct node *n, struct log_place e);
+
 /* Somebody says that of all copies of an undecided database this node's is right; raft's
  * log follows it within some seconds, and the others are resynced. FLO_OK: begun;
  * FLO_NOTFOUND; FLO_NOLEADER; FLO_INVALID: it is not undecided; FLO_DESYNCED: this copy

@@ -14,7 +14,7 @@
 #include "daemon/raft/raft_guard.h"
 
 /* An entry whose term is forgotten is merely old, unless this node's log was never compared with that part. */
-static bool is_in_log(const struct node *n, struct log_place e)
+bool db_log_has(const struct node *n, struct log_place e)
 {
     uint64_t term = lineage_term(&n->guard->lineage, &n->raft, e.index);
 
@@ -24,12 +24,19 @@ static bool is_in_log(const struct node *n, struct log_place e)
     return term != 0 ? term == e.term : e.index > log_divergence_unproven(n);
 }
 
+struct log_place db_last_entry(const struct node *n, const struct db_row *row)
+{
+    uint64_t index = row->db != NULL ? row->db->fsm_since : row->fsm_since;
+
+    return (struct log_place){.index = index, .term = lineage_term(&n->guard->lineage, &n->raft, index)};
+}
+
 bool db_has_strayed(const struct db *db)
 {
     const struct node *n = db->node;
     struct log_place e = replica_entry(n->settings.dir, db->name, n->identity);
 
-    return e.index != 0 && !is_in_log(n, e);
+    return e.index != 0 && !db_log_has(n, e);
 }
 
 /* Of a snapshot it is only known that the database had all of the log up to there: what was noted
@@ -45,7 +52,7 @@ static void note(struct db *db)
         old = replica_entry(n->settings.dir, db->name, n->identity);
     }
     e.term = lineage_term(&n->guard->lineage, &n->raft, e.index);
-    if (e.term != 0 && (old.index == 0 || !is_in_log(n, old))) {
+    if (e.term != 0 && (old.index == 0 || !db_log_has(n, old))) {
         replica_note_entry(&db->replica, e);
         db->entry.strayed &= !position_equal(db->applied, db->fsm); /* it has nothing that the cluster lacks */
     }

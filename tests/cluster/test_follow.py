@@ -264,7 +264,23 @@ class TestPages(FollowTest):
         os.rename(self.folder / "snapshot", node.dir)
         node.start()
         self.assert_stops(follower, "the cluster has lost")
+        c = self.client(1)
+        for x in 3, 4:  # it reaches the copy's txid, and passes it
+            c.sql("INSERT INTO t VALUES (?)", x)
+            self.assert_stops(self.follow(token), "the cluster has lost")
         self.assertEqual(self.rows(), [1, 2])
+
+    def test_what_was_written_to_the_copy_around_a_power_loss_is_kept(self):
+        token = self.begin()[1]
+        self.follow(token).wait_current().end(signal.SIGKILL)
+        with open(f"{self.path}-pos", "r+b") as f:
+            f.seek(8)
+            f.write(b"another boot")
+        with contextlib.closing(sqlite3.connect(self.path, isolation_level=None)) as own:
+            own.execute("INSERT INTO t VALUES ('only here')")
+        self.follow(token).wait_current()
+        self.assertEqual(self.rows(), [1])
+        self.assertTrue(any(b"only here" in kept.read_bytes() for kept in self.folder.glob("copy.db.kept-*")))
 
     def test_a_stalled_follower_holds_up_nothing(self):
         c, token = self.begin()
@@ -283,6 +299,17 @@ class TestPages(FollowTest):
 
 
 class TestFaults(FollowTest):
+    @suite.extra
+    def test_a_follower_leaves_a_node_whose_worker_hangs(self):
+        c, token = self.begin()
+        follower = self.follow(token).wait_current()
+        found = subprocess.check_output(["pgrep", "-P", ",".join(str(node.pid()) for node in self.cluster), "-f", "changes"])
+        for pid in found.split():
+            os.kill(int(pid), signal.SIGSTOP)
+        c.sql("INSERT INTO t VALUES (2)")
+        follower.wait_current()
+        self.assertEqual(self.rows(), [1, 2])
+
     def test_readers_see_whole_transactions_while_followers_and_nodes_die(self):
         c, token = self.begin()
         c.sql("WITH n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n WHERE i < 300) INSERT INTO t SELECT 1 FROM n")

@@ -7,6 +7,7 @@
 #include "cli/base/cli.h"
 #include "cli/follow/copy.h"
 #include "lib/base/error.h"
+#include "lib/wire/follow.h"
 #include "tests/fuzz/fixture.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -18,7 +19,7 @@ static void check_sum(struct copy *c)
     uint64_t sum = 0;
 
     copy_make_request(c, &request);
-    for (size_t at = 2 * sizeof sum; at < request.len; at += sizeof sum) {
+    for (size_t at = FOLLOW_HEAD_BYTES; at < request.len; at += sizeof sum) {
         sum ^= load_u64(request.data + at);
     }
     REQUIRE(sum == c->replica.position.checksum);

@@ -61,6 +61,16 @@ void top_visit(struct db *, void (*)(void *, const struct db *, const struct hol
     abort();
 }
 
+struct log_place db_last_entry(const struct node *, const struct db_row *)
+{
+    abort();
+}
+
+bool db_log_has(const struct node *, struct log_place)
+{
+    abort();
+}
+
 void db_update_row(struct db_row *row)
 {
     (void)row;

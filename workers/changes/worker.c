@@ -175,6 +175,7 @@ static int stream_pages(struct reader *r, const char *dir, const char *folder)
     struct cursor request = cursor_of(bytes, o->copy_bytes);
     int rc = read_all(CHANGES_WORKER_FD, bytes, request.n) == (ssize_t)request.n ? await_news(r, -1) : FLO_SHUTDOWN;
 
+    (void)cursor_bytes(&request, FOLLOW_ENTRY_BYTES);
     if (rc == FLO_OK) {
         rc = versions_open(&r->versions, dir, o->query.db, o->query.life, o->from.at.position.txid, r->why);
     }

@@ -22,6 +22,7 @@
 #include "daemon/changes/consumers.h"
 #include "lib/worker/event_ends.h"
 #include "lib/worker/unknown_tables.h"
+#include "daemon/db/db.h"
 #include "daemon/history/history.h"
 #include "daemon/http/access.h"
 #include "daemon/http/reset.h"
@@ -32,7 +33,7 @@
 #define HEARTBEAT_MS 10000
 #define JUDGE_MS 1000
 
-enum { FOLLOWER_HEARTBEAT_MS = 500, PROOF_MS = 250, PROOF_LOOK_MS = 50, PROOF_LATE_MS = 5000 };
+enum { FOLLOWER_HEARTBEAT_MS = 500, PROOF_MS = 250, PROOF_LOOK_MS = 50, PROOF_LATE_MS = 5000, STUCK_MS = 20000 };
 
 static const struct http_refusal refusals[] = {
     {FLO_IDENTITY, MHD_HTTP_FORBIDDEN, "access_ended"},
@@ -67,6 +68,8 @@ struct stream
     /* A follower's next proof is for the uv_now() asked_at. It waits for log_index, and then for the txid before goal. */
     uint64_t began_at, asked_at, log_index, goal;
     uint64_t reached; /* the txid after its last commit; 0: none yet */
+    uint64_t heard_at; /* from its worker */
+    struct log_place entry; /* the last that it was told */
     bool is_greeted;
 };
 
@@ -142,11 +145,28 @@ static int put_filter_events(struct stream *s)
     return rc;
 }
 
+/* It precedes a follower's commits. */
+static int put_entry(struct stream *s)
+{
+    const struct consumer *c = &s->consumer;
+    const struct db_row *row = catalog_find(c->node->catalog, c->query.db);
+    struct log_place e = row != NULL ? db_last_entry(c->node, row) : s->entry;
+    char line[64];
+
+    s->heard_at = uv_now(c->node->loop);
+    if (e.index <= s->entry.index || e.term == 0) {
+        return FLO_OK;
+    }
+    s->entry = e;
+    snprintf(line, sizeof line, "entry %" PRIu64 " %" PRIu64 "\n", e.index, e.term);
+    return put_text(s, line);
+}
+
 static int put_frames(struct stream *s)
 {
     struct cursor c = cursor_of(s->frames.data, s->frames.len);
     struct changes_frame f;
-    int rc = FLO_OK;
+    int rc = s->is_greeted && c.n > 0 ? put_entry(s) : FLO_OK;
 
     while (rc == FLO_OK && changes_frame_next(&c, &f) == FLO_OK) {
         if (s->begins_now) {
@@ -179,6 +199,9 @@ static int put_proof(struct stream *s, uint64_t now)
     if (s->goal == 0 && read_index_is_applied(c->node->read_index, s->asked_at, &s->log_index)) {
         s->goal = history_txid(row) + 1;
     }
+    if (!s->is_greeted && s->entry.index != 0 && !db_log_has(c->node, s->entry)) {
+        return fail_with(c->why, FLO_MISMATCH, "the copy has transactions that the cluster has lost, or is from another cluster");
+    }
     if (!s->is_greeted) {
         snprintf(line, sizeof line, "database %" PRIu64 " %" PRIu64 " %s\n", c->query.life,
                  row->created_exact ? row->created_term : 0, c->query.db);
@@ -189,6 +212,8 @@ static int put_proof(struct stream *s, uint64_t now)
         s->goal = s->log_index = 0;
     } else if (s->goal == 0 && s->text.len == 0 && now > s->asked_at + PROOF_LATE_MS) {
         return fail_with(c->why, FLO_NOLEADER, "this node is behind or cut off from a majority");
+    } else if (s->goal != 0 && s->reached != 0 && now > s->asked_at + STUCK_MS && now > s->heard_at + STUCK_MS) {
+        return fail_with(c->why, FLO_BUSY, "this node has read nothing from its history for 20 s: ask another node");
     }
     return put_text(s, line);
 }
@@ -372,6 +397,9 @@ static bool begin_stream(struct http_request *req, const struct consumer *c)
     s->confirms_end = MHD_lookup_connection_value(req->c, MHD_HEADER_KIND, "X-Flotilla-Confirm-End") != NULL;
     /* An EventSource would otherwise never get its 204. */
     s->owes_unknown_tables = MHD_lookup_connection_value(req->c, MHD_HEADER_KIND, "Last-Event-ID") == NULL;
+    if (c->copy != NULL) {
+        s->entry = (struct log_place){.index = load_u64(c->copy->data), .term = load_u64(c->copy->data + 8)};
+    }
     s->sent_at = s->judged_at = s->began_at = s->asked_at = uv_now(req->node->loop);
     buf_init(&s->frames, BLOCK_BYTES + CHANGES_FRAME_HEADER + CHANGES_FRAME_MAX);
     buf_init(&s->text, 2 * s->frames.max);
