@@ -43,7 +43,7 @@ static void give_up(struct changes_source *s, int rv)
         shortage_explain(why, sizeof why, WORKER_PROGRAM, rv, 0, 0);
     }
     sql_try_start(s->node->sql[ROLE_READ]);
-    source_give_up(s, FLO_IO, why);
+    source_give_up(s, rv != 0 ? FLO_BUFFER_FULL : FLO_IO, why);
 }
 
 /* The socket may still have frames when the process has ended, so only the socket's end counts. */

@@ -458,7 +458,7 @@ int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void
         free(r);
         free(overview);
         *why = "this node is out of memory, or at its limit of processes: ask another node, and see 'flotilla status'";
-        return FLO_NOMEM;
+        return FLO_BUSY;
     }
     *r = (struct moment_request){.next = m->requests,
                                  .of = m,

@@ -457,7 +457,7 @@ class TestTransactions(PageTest):
         self.wait_text("#transaction-rows li", "rare: 1 created", "t: 1 created")  # an undo would change both
         self.assertEqual(self.listed(), [4, 3])
         self.show("typo")
-        self.wait_text("#transactions-note", "no transactions", "that changed typo")
+        self.wait_text("#transactions-note", "has no table typo")
         # A time is read in the zone in which times are shown.
         self.browser.call("Emulation.setTimezoneOverride", timezoneId="Asia/Tokyo")
         time = json.loads(get(self.cluster[1], f"_db/{self.database}/changes?from=49&to=50")[2])["time"]

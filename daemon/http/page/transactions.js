@@ -59,6 +59,7 @@ async function askChanges(s, e, table, isEnough, signal) {
 async function askWindow(s, from, n) {
   const summaries = query => Array.fromAsync(stream(s, {summary: 1, ...query}));
   let found = await summaries({from, to: s.to, ...s.table && {table: s.table}});
+  s.hasTable ||= !found.some(e => e.unknown_tables?.length);
   found = found.filter(e => !s.table || e.tables.length).slice(-n);
   if (s.table && found.length) {
     const wanted = new Set(found.map(e => e.txid));
@@ -128,7 +129,7 @@ function undoPart(s, e) {
   if (chosen?.length === 0) return ["small", "No undo: it changed the schema, and no rows of other tables."];
   const words = [`./${s.file}`, e.txid, ...(chosen ?? []).flatMap(name => ["--table", name]), "--dir", s.site?.dir ?? "DIR"];
   const where = s.site?.dir ? `on the machine of node ${s.site.node}` : "on a node’s machine, with its directory as DIR";
-  return command({label: `To undo ${chosen ? "only the rows of these tables" : "it"}, ${where}`,
+  return command({label: `To undo ${chosen ? "only the rows of these tables (the schema stays changed, so not for a migration)" : "it"}, ${where}`,
     command: `flotilla undo ${words.map(shellWord).join(" ")}`});
 }
 
@@ -203,6 +204,7 @@ export async function showOlder() {
   if (search !== s) return;
   $("transaction-rows").append(...found.map(e => eventItem(s, e)));
   const what = `${$("transaction-rows").children.length ? "older " : ""}transactions of ${s.name}${s.table ? ` that changed ${s.table}` : ""}`;
+  if (s.hasTable === false && !s.to) note ??= `${s.name} has no table ${s.table}. Beyond A to Z, the case matters.`;
   note ??= s.to ? `Searched back to transaction ${s.to + 1}.` : `The history shows no ${what}.`;
   put($("transactions-note"), ...prose(`${note}${s.hasGap ? " Some transactions are missing from it." : ""}`));
   $("older").hidden = !s.to;

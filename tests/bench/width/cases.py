@@ -292,7 +292,7 @@ def history(d: Database) -> Iterator[Case]:
     yield undo(d, f"all rows, {d.name}", UPDATE, "UPDATE t SET n = n - 1", RECORDED_S)
     yield undo(d, f"one row, {d.name}", f"{UPDATE} WHERE id = 2", "UPDATE t SET n = n - 1 WHERE id = 2")
     yield undo(d, f"one row after two migrations, {d.name}", f"{UPDATE} WHERE id = 2", "UPDATE t SET n = n - 1 WHERE id = 2",
-               later=["ALTER TABLE t RENAME n TO m", "ALTER TABLE t RENAME m TO n"])
+               later=("ALTER TABLE t RENAME n TO m", "ALTER TABLE t RENAME m TO n"))
     yield dataclasses.replace(case("restore --at", lambda: ["restore", d.name, "--at", past()[0], "--yes"], lambda: restore_plain(d)),
                               before=lambda: (past(), d.commit(UPDATE)))
 
