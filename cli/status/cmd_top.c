@@ -8,7 +8,7 @@
 #include "lib/base/moment.h"
 
 #define ASK_MS 2000
-#define NOW_ROWS 10 /* on a screen */
+#define SCREEN_LINES_PER_ROW 8 /* of each list, so that all three parts fit */
 #define LONGEST_ROWS 10
 #define HOUR_S 3600
 
@@ -141,12 +141,16 @@ static void end_table(FILE *f, struct table *t, bool is_empty)
     table_close(t);
 }
 
+/* A statement gets a line of its own, where no long label pushes it off the screen. */
 static void show_holds(FILE *f, json_t *list, const char *first, size_t most)
 {
     enum { CLOCK_AT = sizeof "2026-12-22" };
+    char *text = nullptr, *rest;
+    size_t n;
+    FILE *lines = must(open_memstream(&text, &n));
     struct table t;
 
-    table_init(&t, 6, (const char *[]){first, "DATABASE", "FOR", "BY", "LABEL", "FIRST STATEMENT"});
+    table_init(&t, 5, (const char *[]){first, "DATABASE", "FOR", "BY", "LABEL"});
     for (size_t i = 0; i < json_array_size(list) && i < most; i++) {
         json_t *h = json_array_get(list, i);
         const char *time = json_text(h, "time", "");
@@ -156,12 +160,21 @@ static void show_holds(FILE *f, json_t *list, const char *first, size_t most)
         time_cell(&t, real_at(h, "ms"));
         table_cell(&t, COLOUR_NONE, "%s", json_text(h, "by", ""));
         table_cell(&t, COLOUR_NONE, "%s", json_text(h, "label", ""));
-        table_cell(&t, COLOUR_NONE, "%s", json_text(h, "statement", ""));
     }
-    end_table(f, &t, json_array_size(list) == 0);
+    end_table(lines, &t, json_array_size(list) == 0);
+    rest = must(fclose(lines) == 0 ? text : nullptr);
+    for (size_t i = 0; *rest != '\0'; i++) {
+        const char *statement = i > 0 ? json_text(json_array_get(list, i - 1), "statement", nullptr) : nullptr;
+
+        fprintf(f, "%s\n", strsep(&rest, "\n"));
+        if (statement != nullptr) {
+            say(f, "    %s\n", statement);
+        }
+    }
     if (json_array_size(list) > most) {
         fprintf(f, "and %zu more\n", json_array_size(list) - most);
     }
+    free(text);
 }
 
 static void show_commits(FILE *f, json_t *list)
@@ -171,8 +184,8 @@ static void show_commits(FILE *f, json_t *list)
     json_t *row;
     size_t i;
 
-    table_init(&t, 5 + N_STEPS, (const char *[]){"DATABASE", "NODE", "LAST", "COMMITS", "EACH", "LOCK", "STATEMENTS", "QUEUE",
-                                                 "REPLICATION", "READERS"});
+    table_init(&t, 4 + N_STEPS,
+               (const char *[]){"DATABASE", "NODE", "LAST", "COMMITS", "LOCK", "STATEMENTS", "QUEUE", "REPLICATION", "READERS"});
     json_array_foreach (list, i, row) {
         for (size_t p = json_number(row, "minute.commits", 0) == 0; p < sizeof periods / sizeof *periods; p++) {
             json_t *times = json_at(row, periods[p]);
@@ -181,16 +194,15 @@ static void show_commits(FILE *f, json_t *list)
             table_cell(&t, COLOUR_NONE, "%lld", json_number(row, "node_id", 0));
             table_cell(&t, COLOUR_NONE, "%s", periods[p]);
             table_cell(&t, COLOUR_NONE, "%lld", json_number(times, "commits", 0));
-            time_cell(&t, total_ms(times));
             for (size_t k = 0; k < N_STEPS; k++) {
-                time_cell(&t, real_at(times, steps[k]));
+                table_cell(&t, COLOUR_NONE, "%.2f", real_at(times, steps[k]));
             }
         }
     }
     end_table(f, &t, json_array_size(list) == 0);
 }
 
-static void show_report(FILE *f, json_t *report, size_t now_rows)
+static void show_report(FILE *f, json_t *report, size_t most)
 {
     json_t *gap;
     size_t i;
@@ -201,7 +213,7 @@ static void show_report(FILE *f, json_t *report, size_t now_rows)
         }
     }
     fputs("Writers now:\n", f);
-    show_holds(f, json_at(report, "now"), "STATE", now_rows);
+    show_holds(f, json_at(report, "now"), "STATE", most);
     fputs("\nLongest with the lock in the last hour", f);
     json_array_foreach (json_at(report, "incomplete"), i, gap) {
         if (json_is_integer(json_at(gap, "uptime_s"))) {
@@ -209,8 +221,8 @@ static void show_report(FILE *f, json_t *report, size_t now_rows)
         }
     }
     fputs(":\n", f);
-    show_holds(f, json_at(report, "longest"), "AT (UTC)", LONGEST_ROWS);
-    fputs("\nWhere a commit's time goes:\n", f);
+    show_holds(f, json_at(report, "longest"), "AT (UTC)", most);
+    fputs("\nWhere a commit's time goes, in ms:\n", f);
     show_commits(f, json_at(report, "commits"));
 }
 
@@ -226,7 +238,7 @@ static void show(const struct screen *s, json_t *report, bool as_json)
         json_dumpf(report, f, JSON_COMPACT | JSON_REAL_PRECISION(9) | json_ascii());
         fputc('\n', f);
     } else {
-        show_report(f, report, s->is_on ? NOW_ROWS : SIZE_MAX);
+        show_report(f, report, s->is_on ? (size_t)screen_size().ws_row / SCREEN_LINES_PER_ROW + 1 : SIZE_MAX);
     }
     if (s->is_on) {
         screen_show(must(fclose(f) == 0 ? text : nullptr));

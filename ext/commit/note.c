@@ -12,6 +12,7 @@
 #include "lib/base/this_process.h"
 #include "lib/replica/notes.h"
 
+#define VERB_BYTES 12 /* all that is shown with attached databases, whose names not everybody may see */
 #define READS_SCHEMA "SELECT*FROM\"" /* SQLite's own */
 
 /* ---- Who ------------------------------------------------------------------------------- */
@@ -69,7 +70,7 @@ static bool write_statement(struct replicated *r)
     if (sql == nullptr || strncmp(sql, READS_SCHEMA, strlen(READS_SCHEMA)) == 0) {
         return false;
     }
-    sql_shape(sql, r->fence.notes->note.statement, NOTE_STATEMENT_BYTES);
+    sql_shape(sql, r->fence.notes->note.statement, group_has_one_database(*r->pdb) ? NOTE_STATEMENT_BYTES : VERB_BYTES);
     return !sql_is(sql_first_word(sql), "BEGIN");
 }
 
@@ -118,6 +119,7 @@ void note_begin(struct replicated *r, int64_t asked_us)
         return;
     }
     r->noting.since_us = uptime_us();
+    r->noting.db = r->pdb != nullptr ? *r->pdb : nullptr;
     r->noting.lingers = r->is_guessing;
     n->since_us = 0;
     n->until_us = 0;
@@ -155,6 +157,7 @@ void note_end(struct replicated *r)
     if (n != nullptr && !r->noting.lingers) {
         n->until_us = uptime_us();
     }
+    r->noting.db = nullptr;
     r->noting.since_us = 0;
     if (r->noting.get != nullptr) {
         stop_watching(r);
@@ -177,9 +180,11 @@ void note_label_function(sqlite3_context *ctx, int, sqlite3_value **argv)
         return;
     }
     strncpy(author_served != nullptr ? author_served->label : c->label, text, AUTHOR_LABEL_MAX);
-    for (struct replicated *r = replicated_of(db); r != nullptr; r = replicated_after(db, r)) {
-        if (own_notes(r) != nullptr && r->writer == db) {
-            write_author(r);
+    registry_enter(); /* another thread may be using a shared cache, and a VFS above ours may hide the file */
+    for (struct replicated *r = registry_first(); r != nullptr; r = r->next) {
+        if (r->noting.db == db && own_notes(r) != nullptr) {
+            strncpy(r->fence.notes->note.author.label, text, AUTHOR_LABEL_MAX);
         }
     }
+    registry_leave();
 }

@@ -81,7 +81,9 @@ static void prepare(struct replicated *r, struct failover *s)
 /* After a grant, which says whether all members read authors. */
 static void sign(const struct replicated *r, struct failover *s)
 {
-    notes_sign(s->link.joins ? r->fence.notes : NULL, &s->txn);
+    if (s->link.joins) {
+        notes_sign(&r->fence, &s->txn);
+    }
 }
 
 /* ---- The leader -------------------------------------------------------------------------- */

@@ -12,23 +12,28 @@ struct before
 {
     const char *last, *second_last;
     bool lists_columns; /* from INSERT INTO to its first ')', or to its values */
+    int depth;          /* of parentheses */
 };
 
 static bool is_name(const char *next, const struct before *b)
 {
-    static const char *const words[] = {"UPDATE", "JOIN", "TABLE", "INDEX", "SET"};
+    static const char *const words[] = {"UPDATE", "JOIN", "TABLE", "INDEX", "SET", "COLUMN", "ADD", "RENAME", "TO"};
 
     for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
         if (sql_is(b->last, words[i])) {
             return true;
         }
     }
-    return b->lists_columns || *b->last == '.' || *next == '.' || (*b->last == ',' && *next == '=') ||
+    return b->lists_columns || *b->last == '.' || *next == '.' || (*b->last == ',' && *next == '=' && b->depth == 0) ||
            (sql_is(b->last, "FROM") && !sql_is(b->second_last, "DISTINCT"));
 }
 
+/* After DEFAULT, SQLite takes any name for a string. */
 static bool is_value(const char *p, const char *end, const struct before *b)
 {
+    if ((*b->last | 0x20) == 'd' && sql_is(b->last, "DEFAULT")) {
+        return *p != '(' && !sql_is(p, "VALUES");
+    }
     switch (*p | 0x20) {
     case '"':
         return *p == '"' && !is_name(sql_skip(end), b);
@@ -43,6 +48,17 @@ static bool is_value(const char *p, const char *end, const struct before *b)
     }
 }
 
+/* A parameter's name may look like a keyword, and may end in parentheses with any text. */
+static const char *end_of_parameter(const char *p)
+{
+    const char *end = *p == '$' ? sql_token_end(p) : sql_token_end(p + 1);
+
+    while (end[0] == ':' && end[1] == ':') {
+        end = end[2] == '(' || sql_token_quote(end + 2) != '\0' ? end + 2 : sql_token_end(end + 2);
+    }
+    return *end == '(' ? end + strcspn(end, ")") + (strchr(end, ')') != nullptr) : end;
+}
+
 static void pass(struct before *b, const char *p)
 {
     if (b->lists_columns) {
@@ -51,17 +67,21 @@ static void pass(struct before *b, const char *p)
     } else {
         b->lists_columns = (*p | 0x20) == 'i' && sql_is(p, "INTO") && !sql_is(b->last, "VACUUM");
     }
+    b->depth += (*p == '(') - (*p == ')');
     b->second_last = b->last;
     b->last = p;
 }
 
 void sql_shape(const char *sql, char *out, size_t size)
 {
-    struct before b = {"", "", false};
+    struct before b = {"", "", false, 0};
     size_t n = 0;
 
     for (const char *p = sql_first_word(sql), *end = p; *p != '\0'; p = sql_skip(end)) {
-        bool follows_blank = p != end, hides = is_value(p, end = sql_token_end(p), &b);
+        bool follows_blank = p != end, is_parameter = *p == ':' || *p == '@' || *p == '$' || *p == '#';
+
+        end = is_parameter ? end_of_parameter(p) : sql_token_end(p);
+        bool hides = is_parameter || is_value(p, end, &b);
         size_t length = hides ? 1 : (size_t)(end - p);
 
         if (n + 1 + length + sizeof CUT > size) {

@@ -92,6 +92,13 @@ bool fence_grow_notes(struct fence *f, size_t bytes)
     return bytes <= NOTES_BYTES_MAX && posix_fallocate(f->fd, 0, (off_t)(FILE_BYTES + n_pages * NOTES_BYTES)) == 0;
 }
 
+bool fence_has_notes(const struct fence *f, size_t bytes)
+{
+    struct stat st;
+
+    return fstat(f->fd, &st) == 0 && st.st_size >= (off_t)(FILE_BYTES + bytes);
+}
+
 void fence_find_baton(struct fence *f)
 {
     struct stat st;
@@ -130,7 +137,8 @@ int fence_open(struct fence *f, const char *path, int create)
         return rc;
     }
     f->fd = fd;
-    if (!create || fence_grow_notes(f, NOTES_BYTES) || posix_fallocate(fd, 0, FILE_BYTES) == 0) {
+    if (!create || fence_grow_notes(f, NOTES_BYTES) ||
+        (!fence_has_notes(f, 1) && posix_fallocate(fd, 0, FILE_BYTES) == 0)) {
         fence_find_baton(f);
     }
     return FLO_OK;

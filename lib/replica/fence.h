@@ -96,6 +96,9 @@ void fence_find_baton(struct fence *f);
 /* Allocate whole pages for that many bytes of notes. False: there is no room. */
 bool fence_grow_notes(struct fence *f, size_t bytes);
 
+/* Is the file long enough for them? */
+bool fence_has_notes(const struct fence *f, size_t bytes);
+
 /* Anybody may use them at any time. NULL if there is no baton. */
 struct forecasts *fence_forecasts(const struct fence *f);
 

@@ -11,28 +11,31 @@
 
 #define SIGNATURES_MAX ((NOTES_BYTES_MAX - sizeof(struct notes)) / sizeof(struct signature))
 
-static size_t count(const struct notes *n)
-{
-    size_t said = n->n_signatures;
-
-    return said < SIGNATURES_MAX ? said : SIGNATURES_MAX;
-}
-
 static size_t bytes_for(size_t n_signatures)
 {
     return offsetof(struct notes, signatures) + n_signatures * sizeof(struct signature);
 }
 
-/* The labels go too, or they would outlast a purge. */
-void notes_clear(struct notes *n)
+/* Beyond the first page, the count may be wrong about what the file has: after a power loss, for example. */
+static size_t count(const struct fence *f)
 {
-    memset(n, 0, bytes_for(count(n)));
+    size_t said = f->notes != nullptr ? f->notes->n_signatures : 0;
+
+    return bytes_for(said) <= NOTES_BYTES || (said <= SIGNATURES_MAX && fence_has_notes(f, bytes_for(said))) ? said : 0;
+}
+
+/* The labels go too, or they would outlast a purge. */
+void notes_clear(const struct fence *f)
+{
+    if (f->notes != nullptr) {
+        memset(f->notes, 0, bytes_for(count(f)));
+    }
 }
 
 void notes_keep_author(struct fence *f, uint64_t txid, uint64_t commit_id)
 {
     struct notes *n = f->notes;
-    size_t used = count(n), i = 0;
+    size_t used = count(f), i = 0;
     uint64_t published = n->published;
 
     while (i < used && n->signatures[i].txid > published && n->signatures[i].txid < txid) {
@@ -49,9 +52,10 @@ void notes_keep_author(struct fence *f, uint64_t txid, uint64_t commit_id)
 }
 
 /* Without memory, a transaction is better committed without its author than refused. */
-void notes_sign(const struct notes *n, struct txn_builder *b)
+void notes_sign(const struct fence *f, struct txn_builder *b)
 {
-    size_t used = n != nullptr ? count(n) : 0;
+    const struct notes *n = f->notes;
+    size_t used = count(f);
 
     for (size_t k = b->n_earlier > 0 ? 0 : b->n_records - 1; k < b->n_records; k++) {
         const uint8_t *body = b->records[k].data + RECORD_HEADER + pad8(strlen(b->head.db));

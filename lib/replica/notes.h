@@ -45,13 +45,13 @@ struct notes
 };
 
 /* For a new grant. */
-void notes_clear(struct notes *n);
+void notes_clear(const struct fence *f);
 
 /* The holder of the fence commits: keep the note's author until that transaction is published. */
 void notes_keep_author(struct fence *f, uint64_t txid, uint64_t commit_id);
 
-/* Give each transaction in b its author. n may be nullptr. */
-void notes_sign(const struct notes *n, struct txn_builder *b);
+/* Give each transaction in b its author. */
+void notes_sign(const struct fence *f, struct txn_builder *b);
 
 /* Copy the note as plain text, without the fence. False: it is no longer the one of since_us, and *out is unchanged. */
 bool notes_read(const struct notes *n, int64_t since_us, struct note *out);

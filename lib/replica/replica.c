@@ -131,9 +131,7 @@ int replica_give_fence(struct replica *r, uint64_t grant)
         b->id_prefix = o.identity != 0 ? commit_id_prefix_for(r->name, o.created, o.identity) : 0;
         replica_name_files(r, grant);
     }
-    if (r->impl->fence.notes != NULL) {
-        notes_clear(r->impl->fence.notes);
-    }
+    notes_clear(&r->impl->fence);
     r->impl->col.valid = false;
     r->impl->col.last_frame = 0;
     fence_unlock(&r->impl->fence);

@@ -383,6 +383,9 @@ bool replica_changes_schema(struct sqlite3_file *db, struct sqlite3_file *wal, u
  * one of them is writing. */
 struct baton *replica_baton(const struct replica *r);
 struct notes *replica_notes(const struct replica *r);
+
+/* Add the authors in those notes to the records. */
+void replica_sign(const struct replica *r, struct txn_builder *b);
 int replica_stop_clients(struct replica *r);
 
 /* As fence_client_writes. From any thread, while the fence is given away. */

@@ -42,6 +42,11 @@ struct notes *replica_notes(const struct replica *r)
     return r->impl != NULL ? r->impl->fence.notes : NULL;
 }
 
+void replica_sign(const struct replica *r, struct txn_builder *b)
+{
+    notes_sign(&r->impl->fence, b);
+}
+
 int replica_stop_clients(struct replica *r)
 {
     int rc = fence_try_lock(&r->impl->fence);

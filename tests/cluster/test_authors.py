@@ -61,6 +61,23 @@ class TestAuthors(TokenTest):
         self.addCleanup(plain.close)
         plain.sql(LABELLED, "a")
 
+    def test_a_label_after_the_lock_was_taken_ahead_of_the_first_write(self):
+        c = self.client(1)
+        for sql in ("PRAGMA flotilla_reserve = always", "ATTACH ':memory:' AS m", "SELECT flotilla_label('earlier')", "BEGIN",
+                    "SELECT count(*) FROM t", "SELECT flotilla_label('mine')", "INSERT INTO t VALUES (1)", "COMMIT"):
+            c.sql(sql)
+        self.assertEqual([label for *_, label in self.authors()], ["mine"])
+
+    def test_connections_that_share_a_cache_keep_their_labels(self):
+        c = harness.Client()
+        self.addCleanup(c.close)
+        for name in "main", "other":
+            c.open(f"file:{self.cluster[1].db(self.database)}?cache=shared", name=name, uri=True)
+        for name, sql in (("main", "BEGIN"), ("main", "INSERT INTO t VALUES (1)"), ("main", "SELECT flotilla_label('mine')"),
+                          ("other", "SELECT flotilla_label('other')"), ("main", "COMMIT")):
+            c.sql(sql, connection=name)
+        self.assertEqual([label for *_, label in self.authors()], ["mine"])
+
     def test_each_of_many_writers_that_share_groups(self):
         writers = [(node, self.client(node, timeout=60)) for node in [1] * 30 + [2, 3] * 2]
         for i, (_, c) in enumerate(writers):

@@ -53,7 +53,7 @@ class TestTop(TopTest):
         first = self.top()["now"][0]
         self.assertEqual([first[k] for k in ("state", "by", "label", "statement", "database")],
                          ["holds", self.name(self.one, holder), "order 7", SHAPE, self.database])
-        self.assertRegex(self.cli("top"), rf"holds .*pid {holder.process.pid} +order 7 +UPDATE t SET v = \? ")
+        self.assertRegex(self.cli("top"), rf"holds .*pid {holder.process.pid} +order 7\n +UPDATE t SET v = \? ")
         holder.sql("COMMIT")
         for _, client in waiters:
             client.receive()
@@ -184,6 +184,16 @@ class TestRights(TopTest):
         self.cli("purge", OWN, "--yes")
         self.assertEqual({row.get("label") for row in self.top()["longest"]} - {None}, {"rival"})
         self.assertNotIn(b"own", (self.cluster[1].dir / f"{OWN}-fence").read_bytes())
+
+    def test_a_statement_does_not_name_an_attached_database(self):
+        self.make_tenants()
+        self.hold(OTHER, "").sql("COMMIT")
+        c = self.client(1, OWN.removesuffix(".db"))
+        c.sql("ATTACH ? AS rival", str(self.cluster[1].dir / OTHER))
+        c.sql("BEGIN")
+        c.sql("INSERT INTO t SELECT count(*) FROM rival.u")
+        row = wait_for("the holder", lambda: next((r for r in self.top(token=self.acme)["now"] if "statement" in r), None))
+        self.assertEqual(row["statement"], "INSERT...")
 
     def test_requests_over_http_go_by_their_token(self):
         self.client(1).sql("CREATE TABLE t(v)")

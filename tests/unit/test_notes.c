@@ -20,12 +20,14 @@ static void test_a_shape_has_names_and_no_values(void **)
 {
     static const char *const cases[][2] = {
         {"; -- 7\n INSERT  INTO t1 VALUES ('a''7', 7.5e7, X'07', .7, 0x7, true, ?7, :x)",
-         "INSERT INTO t1 VALUES (?, ?, ?, .?, ?, ?, ?, :x)"},
+         "INSERT INTO t1 VALUES (?, ?, ?, .?, ?, ?, ?, ?)"},
         {"INSERT INTO \"a\" (\"b\", \"c\") VALUES (\"7\", \"7\")", "INSERT INTO \"a\" (\"b\", \"c\") VALUES (?, ?)"},
         {"INSERT INTO a VALUES(\"7\")", "INSERT INTO a VALUES(?)"},
         {"INSERT INTO a SELECT \"7\" FROM \"b\"", "INSERT INTO a SELECT ? FROM \"b\""},
         {"UPDATE \"a\" SET \"b\" = \"7\", \"c\" = 7 WHERE \"a\".\"d\" IS DISTINCT FROM \"7\"",
          "UPDATE \"a\" SET \"b\" = ?, \"c\" = ? WHERE \"a\".\"d\" IS DISTINCT FROM ?"},
+        {"UPDATE a SET b = iif(c, \"7\" = d, :into || \"7\"), e = $f(') || '7'", "UPDATE a SET b = iif(c, ? = d, ? || ?), e = ? || ?"},
+        {"ALTER TABLE \"a\" ADD COLUMN \"b\" DEFAULT seven", "ALTER TABLE \"a\" ADD COLUMN \"b\" DEFAULT ?"},
         {"DELETE FROM [a] WHERE `b` LIKE/*7*/'7", "DELETE FROM [a] WHERE `b` LIKE ?"},
     };
     char out[NOTE_STATEMENT_BYTES];
@@ -39,7 +41,7 @@ static void test_a_shape_has_names_and_no_values(void **)
 }
 
 /* The label that a transaction would be proposed with. */
-static struct author signed_by(const struct notes *n, uint64_t txid, uint64_t commit_id)
+static struct author signed_by(const struct fence *f, uint64_t txid, uint64_t commit_id)
 {
     struct record r = {.db = "app", .txid = txid, .commit_id = commit_id, .page_size = 512, .n_pages = 1};
     struct txn_builder b;
@@ -49,8 +51,8 @@ static struct author signed_by(const struct notes *n, uint64_t txid, uint64_t co
     assert_int_equal(txn_builder_init(&b, &r, UINT64_MAX), FLO_OK);
     assert_int_equal(txn_builder_finish(&b, 1), FLO_OK);
     unsigned_bytes = b.records[0].len;
-    notes_sign(n, &b);
-    notes_sign(n, &b); /* as for a second leader */
+    notes_sign(f, &b);
+    notes_sign(f, &b); /* as for a second leader */
     assert_int_equal(record_decode(b.records[0].data, b.records[0].len, &r), FLO_OK);
     a = author_decode(r.author);
     assert_int_equal(author_remove(b.records[0].data), unsigned_bytes);
@@ -74,15 +76,20 @@ static void test_each_pending_transaction_keeps_its_author(void **)
         f.notes->published = oldest - 1;
         snprintf(f.notes->note.author.label, AUTHOR_LABEL_MAX, "%u", txid);
         notes_keep_author(&f, txid, txid);
-        assert_int_equal(strtoul(signed_by(f.notes, oldest, oldest).label, nullptr, 10), oldest);
-        assert_string_equal(signed_by(f.notes, txid, txid + 1).label, "");
+        assert_int_equal(strtoul(signed_by(&f, oldest, oldest).label, nullptr, 10), oldest);
+        assert_string_equal(signed_by(&f, txid, txid + 1).label, "");
     }
     assert_int_equal(f.notes->n_signatures, PENDING);
     f.notes->published = 0;
     for (unsigned txid = 10'000; txid < 12'000; txid++) { /* more than fit */
         notes_keep_author(&f, txid, txid);
     }
-    assert_string_equal(signed_by(f.notes, 11'999, 11'999).label, "");
+    assert_string_equal(signed_by(&f, 11'999, 11'999).label, "");
+    assert_int_equal(ftruncate(f.fd, 2 * (off_t)NOTES_BYTES), 0); /* the count now names pages that are gone */
+    notes_keep_author(&f, 20'000, 1);
+    assert_string_not_equal(signed_by(&f, 20'000, 1).label, "");
+    f.notes->n_signatures = PENDING;
+    notes_clear(&f);
     fence_close(&f);
 }
 

@@ -14,8 +14,7 @@
 #include "daemon/writers/top.h"
 
 #define NOW_MAX 1000
-#define LONGEST_MAX 10
-#define BUSIEST_MAX 10
+#define RANKED_MAX 10 /* of the longest holds, and of the busiest databases */
 
 struct report
 {
@@ -28,12 +27,12 @@ struct report
 /* The heaviest of many things, first to last. */
 struct ranking
 {
-    unsigned n, most;
+    unsigned n;
     struct ranked
     {
         uint64_t weight;
         const void *thing;
-    } of[LONGEST_MAX > BUSIEST_MAX ? LONGEST_MAX : BUSIEST_MAX];
+    } of[RANKED_MAX];
 };
 
 static bool is_shown(const struct report *r, const char *db)
@@ -46,10 +45,10 @@ static void rank(struct ranking *k, const struct report *r, const char *db, stru
 {
     unsigned i;
 
-    if ((k->n == k->most && added.weight <= k->of[k->n - 1].weight) || !is_shown(r, db)) {
+    if ((k->n == RANKED_MAX && added.weight <= k->of[k->n - 1].weight) || !is_shown(r, db)) {
         return;
     }
-    k->n += k->n < k->most;
+    k->n += k->n < RANKED_MAX;
     for (i = k->n - 1; i > 0 && k->of[i - 1].weight < added.weight; i--) {
         k->of[i] = k->of[i - 1];
     }
@@ -123,7 +122,7 @@ static json_t *longest_json(struct report *r)
 {
     const struct buf *past = &r->req->node->top->past;
     const struct past_hold *all = (const void *)past->data;
-    struct ranking k = {.most = LONGEST_MAX};
+    struct ranking k = {};
     char time[MOMENT_TIME_BYTES];
 
     for (size_t i = 0; i < past->len / sizeof *all; i++) {
@@ -156,7 +155,7 @@ static json_t *times_json(const struct report *r, const struct db_row *row, enum
 static json_t *busiest_json(struct report *r)
 {
     const struct node *n = r->req->node;
-    struct ranking k = {.most = BUSIEST_MAX};
+    struct ranking k = {};
 
     for (size_t i = 0; i < n->catalog->rows.n; i++) {
         const struct db_row *row = catalog_at(n->catalog, i);
