@@ -72,6 +72,6 @@ enum shortage shortage_explain(char *why, size_t n, const char *name, int rv, in
     }
     snprintf(end, sizeof end, "it ends with %s %d", sig != 0 ? "signal" : "exit code", sig != 0 ? sig : code);
     snprintf(why, n, "cannot start %.200s (%s): %s", name,
-             lacks_tasks ? "no room for another process or thread" : rv != 0 ? strerror(-rv) : end, shortage_remedy(s));
+             lacks_tasks ? "too many processes, or too little memory" : rv != 0 ? strerror(-rv) : end, shortage_remedy(s));
     return s;
 }

@@ -147,7 +147,7 @@ class TestCommands(RewindTest):
             txids.append(self.write(c, f"DELETE FROM note WHERE i {condition}"))
             c.call("repeat", "main", "INSERT INTO t VALUES (0)", 31, limit=60)
         self.assertRegex(self.run_cli("history", self.database, "--table", "note"),
-                         rf"(?m)^{txids[1]} .* \d\d:\d\d:\d\d +note: 8,214 deleted$")
+                         rf"(?m)^{txids[1]} .* \d\d:\d\d:\d\d +note: 8,214 deleted +node 1, \S+, pid {c.process.pid}$")
         self.assertEqual(self.found("--table", "note"), txids)
         self.assertEqual(self.found("--table", "note", "--count", 3), txids[-3:])
         self.assertEqual(self.found("--table", "note", "--count", 3, "--at", txids[2]), txids[1:4])

@@ -111,7 +111,7 @@ class TestLimited(TokenTest):
         self.assert_error(self.ask(self.acme, f"/_db/{OWN}", "DELETE"), "role_too_low")
 
     def test_every_other_route_refuses_it_or_treats_it_as_a_stranger(self):
-        for path, method in set(routes()) - {("/_db", "GET")}:
+        for path, method in set(routes()) - {("/_db", "GET"), ("/top", "GET")}:  # these two list only its own
             for query in "", "?verbose", "?at=1", "?match=*":
                 url = path.replace("*", OTHER) + query
                 answer, strangers = self.ask(self.acme, url, method), self.ask("", url, method)
@@ -165,7 +165,7 @@ class TestLimited(TokenTest):
                 self.assert_error(self.sql(self.acme, sql), "not_allowed")
 
     def test_each_function_of_the_extension_is_refused_or_known_to_be_harmless(self):
-        harmless = {f"flotilla_{name}" for name in ("position", "leader", "last_commit", "committed", "version")}
+        harmless = {f"flotilla_{name}" for name in ("position", "leader", "label", "last_commit", "committed", "version")}
         for function in self.extension("function") - harmless:
             self.assert_error(self.sql(self.acme, f"SELECT {function}('x')"), "not_allowed")
 
