@@ -19,7 +19,7 @@ from test_watchdog import watchdog_of
 
 USER = 61100 + os.getpid() % 1000  # has no other processes, which would count against its limit
 AS_USER = "setpriv", f"--reuid={USER}"
-NO_ROOM = r"cannot start flotilla-worker \(no room for another process or thread\): raise .*pids.max"
+NO_ROOM = r"cannot start flotilla-worker \(too many processes, or too little memory\): raise .*pids.max"
 ENDLESS = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT count(*) FROM n"
 
 
