@@ -171,11 +171,21 @@ static void translate_row(const struct undo_migration *m, struct undo_change *c,
     }
 }
 
-void undo_translate(const struct undo *u, struct undo_change *c)
+/* An unproven column does no harm where the mistake has kept its value, or deleted the one that all other rows have. */
+void undo_translate(struct undo *u, struct undo_change *c)
 {
     const struct undo_migration *m = next_of(u, json_text(c->json, "table", ""), c->txid);
+    const char *name;
+    json_t *common;
 
     for (; m != NULL && m->successors != NULL; m = next_of(u, m->name, m->arrived_at)) {
+        json_object_foreach((uint64_t)c->txid <= u->last && c->images[BEFORE] != NULL ? m->unproven : NULL, name, common) {
+            if (!json_equal(json_object_get(c->images[BEFORE], name),
+                            c->images[AFTER] != NULL ? json_object_get(c->images[AFTER], name) : common)) {
+                undo_refuse(u, "the values of %s.%s cannot be told: transaction %lld may have copied that column or given its "
+                               "name to another one, and the rows do not show it; " UNDO_BY_HAND, m->old_name, name, m->arrived_at);
+            }
+        }
         translate_row(m, c, BEFORE);
         translate_row(m, c, AFTER);
     }

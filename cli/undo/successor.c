@@ -19,8 +19,10 @@ struct comparison
     const char *key[2];         /* of a row `a` of temp.old, and of a row `b` of temp.new */
     long long key_shape[2];     /* a digest of its columns' kinds, and of the use of rowids */
     long long n_rows;           /* that are in both */
-    long long n_statements;     /* that changed the schema, if the table has stayed in place; else 0 */
-    bool is_only_altered;
+    size_t anchor;              /* the last place of a new column that has proved to keep its name and values */
+    bool is_in_place;           /* the table has its row of sqlite_schema and its root page */
+    bool is_direct;             /* no statement was left over to drop a column or pass on its name */
+    bool is_only_altered;       /* by RENAME and ADD COLUMN, so no column has moved */
 };
 
 static const char *cell(json_t *columns, size_t i, size_t what)
@@ -88,66 +90,71 @@ static bool varies(struct comparison *c, char row, const char *name)
                                       pairs(c, undo_text(&c->past, "quote(%c.\"%w\")", row, name)))) > 1;
 }
 
-/* True if it took no more statements than RENAME and ADD COLUMN need. Then no column has moved. */
-static bool is_only_altered(const struct comparison *c, const struct undo_migration *m)
+/* What the first row that is in both tables has in this new column, or else the value of a query. */
+static json_t *first_value(struct comparison *c, const char *name, const char *fallback)
 {
-    size_t n_old = json_array_size(c->old), n_new = json_array_size(c->new);
-    long long n = strcmp(m->old_name, m->name) != 0;
+    sqlite3_stmt *row = undo_prepare(&c->past, name, undo_text(&c->past, "SELECT b.\"%w\" FROM temp.old a CROSS JOIN temp.new b "
+                                     "ON (%s) = (%s) UNION ALL SELECT (%s)", name, c->key[AFTER], c->key[BEFORE], fallback));
+    json_t *value = sqlite3_step(row) == SQLITE_ROW ? undo_value_of(row, 0) : json_null();
 
-    for (size_t k = 0; k < n_new; k++) {
-        n += find(c->old, cell(c->new, k, NAME)) == n_old && find(c->new, cell(c->old, k, NAME)) == n_new;
+    if (sqlite3_finalize(row) != SQLITE_OK) {
+        undo_fail(&c->past, name);
     }
-    return c->n_statements > 0 && c->n_statements <= n && n_old <= n_new;
+    return value;
 }
 
-/* The new column with its type and values, or NULL. That is where the statements or the names say, or else the only
- * one that has those values. A name proves nothing if several ALTERs may have passed it on. */
-static const char *find_successor(struct comparison *c, size_t i)
+/* The new column with its type and values, or NULL. Rows prove that only if they differ, and only one column has them.
+ * Else there is just the name, which may have been passed on. It is trusted if no column with the same values has changed
+ * sides or is a copy, and it cannot have been added anew: that takes a statement, and puts it behind the old columns. */
+static const char *find_successor(struct comparison *c, struct undo_migration *m, size_t i)
 {
-    size_t at = c->is_only_altered ? i : find(c->new, cell(c->old, i, NAME)), n = json_array_size(c->new), n_found = 0;
+    const char *name = cell(c->old, i, NAME);
+    size_t n_old = json_array_size(c->old), n = json_array_size(c->new), found = n, n_found = 0;
+    size_t at = c->is_only_altered ? i : find(c->new, name);
+    bool is_varied = varies(c, 'a', name), is_trusted = c->is_direct ? at + 1 < n || at <= i || i + 1 == n_old : at < c->anchor;
 
-    if (at < n && (at == i || c->n_statements < 2) && keeps_values(c, i, at)) {
-        return cell(c->new, at, NAME);
-    }
-    for (size_t k = varies(c, 'a', cell(c->old, i, NAME)) ? 0 : n; k < n; k++) {
-        if (keeps_values(c, i, k) && n_found++ == 0) {
-            at = k;
+    for (size_t k = 0; k < n && !c->is_only_altered; k++) {
+        size_t was_at = find(c->old, cell(c->new, k, NAME));
+        bool is_rival = (k < at) != (was_at < i) || (is_varied && was_at == n_old);
+
+        if ((is_varied || is_rival) && keeps_values(c, i, k)) {
+            is_trusted &= !is_rival;
+            found = n_found++ == 0 ? k : n;
         }
     }
-    return n_found == 1 ? cell(c->new, at, NAME) : NULL;
+    if (is_varied && found < n && varies(c, 'b', cell(c->new, found, NAME))) {
+        c->anchor = found == at && at > c->anchor ? at : c->anchor;
+        return cell(c->new, found, NAME);
+    }
+    if (at < n && !is_trusted && *cell(c->old, i, KIND) == '0') {
+        json_object_set_new(m->unproven, name, is_varied || c->n_rows == 0 ? json_false() : first_value(c, name, "NULL"));
+    }
+    return at < n && keeps_values(c, i, at) ? cell(c->new, at, NAME) : NULL;
 }
 
 /* A row that comes back gets the value that all other rows got. One row shows no rule, so then only a DEFAULT will do. */
 static void add_column(struct comparison *c, struct undo_migration *m, size_t k)
 {
     const char *name = cell(c->new, k, NAME), *by_default = cell(c->new, k, DEFAULT), *doubt = NULL;
-    const char *value = undo_text(&c->past, "SELECT b.\"%w\" FROM temp.old a CROSS JOIN temp.new b ON (%s) = (%s)", name,
-                                  c->key[AFTER], c->key[BEFORE]);
     bool is_literal = (*sql_token_end(by_default) == '\0' && sqlite3_strnicmp(by_default, "CURRENT_", 8) != 0) ||
                       by_default[strspn(by_default, "+-.0123456789")] == '\0';
     bool has_default = is_literal && (*cell(c->new, k, IS_REQUIRED) == '0' || !sql_is(by_default, "NULL"));
+    const char *fallback = has_default ? undo_text(&c->past, "SELECT +x FROM d%d", (int)k) : "NULL";
 
-    if (c->n_rows < 2 && has_default) {
+    if (has_default) {
         undo_query(&c->past, "CREATE TEMP TABLE d%d(x DEFAULT %s); INSERT INTO d%d DEFAULT VALUES", (int)k, by_default, (int)k);
-        has_default = !json_array_size(undo_query(&c->past, "%s WHERE b.\"%w\" IS NOT (SELECT +x FROM d%d)", value, name,
-                                                  (int)k));
-        value = undo_text(&c->past, "SELECT x FROM d%d", (int)k);
+        has_default = !undo_number(undo_query(&c->past, "SELECT 1 FROM %s WHERE x LIMIT 1",
+                                              pairs(c, undo_text(&c->past, "b.\"%w\" IS NOT (%s)", name, fallback))));
     }
     if (cell(c->new, k, KIND)[1] == '0' && (c->n_rows < 2 ? !has_default : varies(c, 'b', name))) { /* else it is generated */
         doubt = c->n_rows < 2 ? "was added, and neither a DEFAULT nor other rows show its value"
                               : "was added with a value for each row";
     }
-    if (c->n_statements > 0 && row_default_is_unsure(by_default, cell(c->new, k, TYPE))) {
+    if (c->is_in_place && row_default_is_unsure(by_default, cell(c->new, k, TYPE))) {
         m->doubt = undo_text(&c->past, "the DEFAULT of its new column %s depends on the version of SQLite", name);
     }
-    sqlite3_stmt *row = undo_prepare(&c->past, m->name, value);
-    json_t *fill = sqlite3_step(row) == SQLITE_ROW ? undo_value_of(row, 0) : json_null();
-
-    json_object_set_new(m->added, name, json_pack("{s:o, s:I, s:I, s:s*}", "fill", fill, "added_at", m->arrived_at,
-                                                  "n_rows", c->n_rows, "doubt", doubt));
-    if (sqlite3_finalize(row) != SQLITE_OK) {
-        undo_fail(&c->past, m->name);
-    }
+    json_object_set_new(m->added, name, json_pack("{s:o, s:I, s:I, s:s*}", "fill", first_value(c, name, fallback), "added_at",
+                                                  m->arrived_at, "n_rows", c->n_rows, "doubt", doubt));
 }
 
 /* Returns the number of columns outside the key that have a successor. */
@@ -156,8 +163,8 @@ static unsigned compare_columns(struct comparison *c, struct undo_migration *m)
     json_t *taken = must(json_object());
     unsigned n_kept = 0;
 
-    for (size_t i = 0; i < json_array_size(c->old); i++) {
-        const char *name = find_successor(c, i);
+    for (size_t i = json_array_size(c->old); i-- > 0;) { /* backwards, since only a later column is an anchor */
+        const char *name = find_successor(c, m, i);
         bool is_key = *cell(c->old, i, KIND) != '0';
 
         if (name == NULL ? is_key : json_object_get(taken, name) != NULL) {
@@ -176,19 +183,29 @@ static unsigned compare_columns(struct comparison *c, struct undo_migration *m)
     return n_kept;
 }
 
-/* A table has stayed in place if it has its row of sqlite_schema and its root page. */
+/* The fewest for the new schema: one to make, rename or drop a thing, and one for a copy to take a dropped table's name. */
+static const char statements_needed[] = "SELECT sum(n) FROM (SELECT (a.name IS NOT b.name) + CASE WHEN a.rootpage AND a.sql <> b.sql "
+    "THEN (SELECT count(DISTINCT name) - min(sum(is_new), sum(NOT is_new)) FROM (SELECT name, 1 AS is_new FROM "
+    "pragma_table_xinfo(b.name, 'main') UNION ALL SELECT name, 0 FROM pragma_table_xinfo(a.name, 'past'))) ELSE 0 END AS n "
+    "FROM main.sqlite_schema b LEFT JOIN past.sqlite_schema a ON (a.rowid, a.rootpage) = (b.rowid, b.rootpage) "
+    "WHERE b.name NOT GLOB 'sqlite_*' UNION ALL SELECT 1 + (name IN (SELECT name FROM main.sqlite_schema)) FROM past.sqlite_schema "
+    "WHERE type = 'table' AND (rowid, rootpage) NOT IN (SELECT rowid, rootpage FROM main.sqlite_schema))";
+
 static void compare_tables(struct comparison *c, struct undo_migration *m)
 {
     const char *in_place = undo_first(undo_query(&c->past, "SELECT b.name FROM past.sqlite_schema a JOIN main.sqlite_schema b ON "
         "(a.rowid, a.rootpage) = (b.rowid, b.rootpage) WHERE a.name = %Q AND a.type = 'table' AND b.type = 'table'", m->old_name));
 
-    if (strcmp(in_place, m->name) == 0) {
-        c->n_statements = undo_number(undo_query(&c->past, "PRAGMA main.schema_version")) -
-                          undo_number(undo_query(&c->past, "PRAGMA past.schema_version"));
-    } else if (in_place[0] != '\0' && m->left_at == m->arrived_at) {
+    c->is_in_place = strcmp(in_place, m->name) == 0;
+    if (!c->is_in_place && in_place[0] != '\0' && m->left_at == m->arrived_at) {
         m->doubt = undo_text(&c->past, "it may be %s now, and another table has its name", in_place);
     }
-    c->is_only_altered = is_only_altered(c, m);
+    c->is_direct = undo_number(undo_query(&c->past, "PRAGMA main.schema_version")) <=
+        undo_number(undo_query(&c->past, "PRAGMA past.schema_version")) + undo_number(undo_query(&c->past, "%s", statements_needed));
+    c->is_only_altered = c->is_in_place && c->is_direct && json_array_size(c->old) <= json_array_size(c->new);
+    c->is_direct |= c->is_in_place && json_equal(c->old, c->new) && /* it was created again, or only a parent was renamed */
+        (m->left_at < m->arrived_at || undo_number(undo_query(&c->past, "SELECT 1 FROM pragma_foreign_key_list(%Q, 'past') "
+                                       "WHERE \"table\" NOT IN (SELECT name FROM main.sqlite_schema)", m->old_name)));
     c->n_rows = undo_number(undo_query(&c->past, "SELECT count(x) FROM %s", pairs(c, "1")));
     long long n_most = undo_number(undo_query(&c->past, "SELECT max((SELECT count(*) FROM old), (SELECT count(*) FROM new))"));
     bool shares_only_key = compare_columns(c, m) == 0 && json_object_size(m->added) > 0 &&
@@ -208,6 +225,7 @@ static void compare_moments(struct undo *u, struct undo_migration *m)
 
     json_array_append_new(u->pool, m->added = must(json_object()));
     json_array_append_new(u->pool, m->successors = must(json_object()));
+    json_array_append_new(u->pool, m->unproven = must(json_object()));
     if (why != NULL || !query(u->db, undo_text(u, "SELECT flotilla_at(%lld)", m->left_at - 1), path, sizeof path)) {
         undo_refuse(u, "cannot compare %s before and after its migration: %s; try another node with --node", m->old_name,
                     why != NULL ? why : sqlite3_errmsg(u->db));
