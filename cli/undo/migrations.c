@@ -58,11 +58,12 @@ static struct undo_migration *last_of(const struct undo *u, const char *name)
     return m;
 }
 
-static struct undo_migration *leave(struct undo *u, const char *name, long long txid)
+static struct undo_migration *leave(struct undo *u, const char *name, json_t *change, long long txid)
 {
     struct undo_migration *m = must(malloc(sizeof *m)), *last = last_of(u, name);
 
-    *m = (struct undo_migration){.earlier = u->migrations, .old_name = undo_text(u, "%s", name), .left_at = txid};
+    *m = (struct undo_migration){.earlier = u->migrations, .old_name = undo_text(u, "%s", name), .left_at = txid,
+                                 .old_sql = undo_text(u, "%s", json_text(change, "before", ""))};
     if (last != NULL) {
         last->later = m;
     } else {
@@ -71,18 +72,32 @@ static struct undo_migration *leave(struct undo *u, const char *name, long long 
     return u->migrations = m;
 }
 
-/* The table that a new one may succeed: a dropped one of its name, or else one that the same transaction has dropped. */
-static struct undo_migration *find_dropped(const struct undo *u, const char *name, long long txid)
+/* The share of pieces of four bytes that two statements have in common. */
+static double likeness_of(const char *a, const char *b)
 {
-    struct undo_migration *m = last_of(u, name);
+    size_t n_a = strlen(a), n_b = strlen(b), n_shared = 0;
+
+    for (size_t i = 0; i + 4 <= n_a; i++) {
+        n_shared += memmem(b, n_b, a + i, 4) != NULL;
+    }
+    return (double)n_shared / (double)(n_a > n_b ? n_a : n_b);
+}
+
+/* The table that a new one may succeed: a dropped one of its name, or else the most similar one that the same transaction
+ * has dropped. This only chooses what to compare: the rows have to confirm it. */
+static struct undo_migration *find_dropped(const struct undo *u, const char *name, const char *sql, long long txid)
+{
+    struct undo_migration *m = last_of(u, name), *best = NULL;
 
     if (m != NULL && m->name == NULL) {
         return m;
     }
-    for (m = u->migrations; m != NULL && m->left_at == txid && m->name != NULL;) {
-        m = m->earlier;
+    for (m = u->migrations; m != NULL && m->left_at == txid; m = m->earlier) {
+        if (m->name == NULL && (best == NULL || likeness_of(m->old_sql, sql) > likeness_of(best->old_sql, sql))) {
+            best = m;
+        }
     }
-    return m != NULL && m->left_at == txid ? m : NULL;
+    return best;
 }
 
 static void see_table(struct reading *r, json_t *change, long long txid)
@@ -91,8 +106,8 @@ static void see_table(struct reading *r, json_t *change, long long txid)
     bool existed = json_is_string(json_at(change, "before")), exists = json_is_string(json_at(change, "after"));
     bool is_new = !existed || json_object_del(r->created, old_name) == 0;
     bool has_new_name = exists && (!existed || strcmp(name, old_name) != 0);
-    struct undo_migration *dropped = is_new && has_new_name ? find_dropped(r->u, name, txid) : NULL;
-    struct undo_migration *own = existed ? leave(r->u, old_name, txid) : NULL, *m = dropped != NULL ? dropped : own;
+    struct undo_migration *dropped = is_new && has_new_name ? find_dropped(r->u, name, json_text(change, "after", ""), txid) : NULL;
+    struct undo_migration *own = existed ? leave(r->u, old_name, change, txid) : NULL, *m = dropped != NULL ? dropped : own;
 
     if (exists && is_new && dropped == NULL) {
         json_object_set_new(r->created, name, json_true());

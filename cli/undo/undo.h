@@ -111,7 +111,7 @@ struct undo_table
 struct undo_migration
 {
     struct undo_migration *earlier, *later; /* of any table; of one that has had the same name */
-    const char *old_name, *name;            /* name is NULL if there is no successor */
+    const char *old_name, *old_sql, *name;  /* name is NULL if there is no successor */
     long long left_at, arrived_at;
     bool is_guess;              /* no RENAME has put the successor in its place, so it may be an unrelated table */
     bool hides_rows;            /* the history does not show which rows are new */
