@@ -250,17 +250,17 @@ void undo_see_fill(const struct undo_table *t, const struct undo_change *c)
     }
 }
 
-/* A later transaction may have back-filled a new column. It looks like that once most rows have left the first value. */
-static const char *doubt_of(struct undo *u, const struct undo_table *t, const char *name, json_t *column)
+/* A few rows show no rule for many. And once most rows have left the first value, the column looks back-filled. */
+static const char *doubt_of(struct undo *u, const struct undo_table *t, const char *name, json_t *column, long long n_back)
 {
     const char *holders = undo_text(u, "SELECT count(*) FROM main.\"%w\" WHERE \"%w\" IS ?", t->name, name);
-    long long n_filled = json_number(column, "n_filled", 0);
+    long long n_filled = json_number(column, "n_filled", 0), n_rows = json_number(column, "n_rows", 0);
 
-    if (json_at(column, "doubt") != NULL || n_filled < 2 || json_number(column, "n_rows", 0) == 0) {
-        return json_text(column, "doubt", NULL);
+    if (!json_flag(column, "is_default") && (n_rows < 2 || n_rows < n_back)) {
+        return "was added, and neither a DEFAULT nor enough other rows show one value for all";
     }
     undo_bind(u, holders, 1, json_object_get(column, "fill"));
-    return n_filled > undo_call(u, holders, "") ? "was added, and then filled in for most rows" : NULL;
+    return n_filled > 1 && n_rows > 0 && n_filled > undo_call(u, holders, "") ? "was added, and then filled in for most rows" : NULL;
 }
 
 /* In an added column, a row that is still there keeps the value that it has. */
@@ -271,10 +271,13 @@ void undo_adopt_column(struct undo *u, const struct undo_table *t, const struct 
     if (column == NULL) {
         return;
     }
-    const char *doubt = doubt_of(u, t, c->name, column), *now = undo_look_up(u, t, undo_text(u, "m.\"%w\"", c->name));
+    const char *now = undo_look_up(u, t, undo_text(u, "m.\"%w\"", c->name));
     const char *keeps = undo_text(u, "(SELECT NOT is_replaced FROM temp.%s CROSS JOIN undo_rows USING (id) WHERE id = s.id)",
                                   t->spool[AFTER]);
+    json_t *back = undo_query(u, "SELECT count(*), quote(c%u) FROM temp.%s s WHERE %s IS NOT 1", c->place, t->spool[BEFORE], keeps);
+    const char *doubt = doubt_of(u, t, c->name, column, undo_number(back));
 
+    json_object_set(column, "assumed", doubt == NULL && undo_number(back) > 0 ? json_array_get(json_array_get(back, 0), 1) : json_null());
     undo_collect(u, t->name, undo_text(u,
         "SELECT s.id, %s || ' cannot come back: its %q cannot be told, since that column %q; %q' FROM temp.%s s "
         "WHERE %d AND %s IS NOT 1", undo_row_name(u, t, "s.$s"), c->name, doubt, UNDO_BY_HAND, t->spool[BEFORE],

@@ -111,6 +111,13 @@ void undo_show_notes(struct undo *u)
         if (t->kind == KIND_EXCLUDED && t->owner == NULL) {
             excluded = excluded != NULL ? undo_text(u, "%s, %s", excluded, t->name) : t->name;
         }
+        for (unsigned i = 0; i < t->written.n; i++) {
+            const char *name = t->written.of[i].name, *value = json_text(json_object_get(t->added, name), "assumed", NULL);
+
+            if (value != NULL) {
+                complain("note: rows that come back to %s are assumed to have %s = %s: that column is newer", t->target, name, value);
+            }
+        }
         if (t->n_renumbered > 0) {
             complain("note: rows of %s get new rowids, because later rows have taken theirs", t->target);
         }

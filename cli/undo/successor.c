@@ -132,10 +132,10 @@ static const char *find_successor(struct comparison *c, struct undo_migration *m
     return at < n && keeps_values(c, i, at) ? cell(c->new, at, NAME) : NULL;
 }
 
-/* A row that comes back gets the value that all other rows got. One row shows no rule, so then only a DEFAULT will do. */
+/* Notes the value that all rows got, or else the DEFAULT. migrations.c decides whether rows that come back get it too. */
 static void add_column(struct comparison *c, struct undo_migration *m, size_t k)
 {
-    const char *name = cell(c->new, k, NAME), *by_default = cell(c->new, k, DEFAULT), *doubt = NULL;
+    const char *name = cell(c->new, k, NAME), *by_default = cell(c->new, k, DEFAULT);
     bool is_literal = (*sql_token_end(by_default) == '\0' && sqlite3_strnicmp(by_default, "CURRENT_", 8) != 0) ||
                       by_default[strspn(by_default, "+-.0123456789")] == '\0';
     bool has_default = is_literal && (*cell(c->new, k, IS_REQUIRED) == '0' || !sql_is(by_default, "NULL"));
@@ -146,15 +146,11 @@ static void add_column(struct comparison *c, struct undo_migration *m, size_t k)
         has_default = !undo_number(undo_query(&c->past, "SELECT 1 FROM %s WHERE x LIMIT 1",
                                               pairs(c, undo_text(&c->past, "b.\"%w\" IS NOT (%s)", name, fallback))));
     }
-    if (cell(c->new, k, KIND)[1] == '0' && (c->n_rows < 2 ? !has_default : varies(c, 'b', name))) { /* else it is generated */
-        doubt = c->n_rows < 2 ? "was added, and neither a DEFAULT nor other rows show its value"
-                              : "was added with a value for each row";
-    }
     if (c->is_in_place && row_default_is_unsure(by_default, cell(c->new, k, TYPE))) {
         m->doubt = undo_text(&c->past, "the DEFAULT of its new column %s depends on the version of SQLite", name);
     }
-    json_object_set_new(m->added, name, json_pack("{s:o, s:I, s:I, s:s*}", "fill", first_value(c, name, fallback), "added_at",
-                                                  m->arrived_at, "n_rows", c->n_rows, "doubt", doubt));
+    json_object_set_new(m->added, name, json_pack("{s:o, s:I, s:I, s:b}", "fill", first_value(c, name, fallback), "added_at", m->arrived_at,
+        "n_rows", varies(c, 'b', name) ? 0 : c->n_rows, "is_default", has_default || cell(c->new, k, KIND)[1] != '0')); /* generated */
 }
 
 /* Returns the number of columns outside the key that have a successor. */

@@ -93,8 +93,8 @@ struct undo_table
     unsigned n_groups, n_indexes;
     bool is_verified, is_in_doubt; /* see verify.c */
 
-    /* For each column that a migration has added: "added_at", the "fill" of older rows, the "n_rows" that got it, the
-     * "n_filled" that have left it since, and a "doubt" if the value cannot be told. */
+    /* For each column that a migration has added: "added_at", the "fill" of older rows, whether that "is_default", the "n_rows"
+     * that got it (0 unless all did), the "n_filled" that have left it since, and what is "assumed" for rows that come back. */
     json_t *added;
 
     const char *spool[2]; /* by enum image; NULL if its rows are not kept */
