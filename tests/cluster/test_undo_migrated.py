@@ -12,12 +12,31 @@ ITEMS = ["CREATE TABLE item(id INTEGER PRIMARY KEY, name TEXT, note TEXT)",
          "INSERT INTO item VALUES (1, 'a', 'x'), (2, 'b', 'y'), (3, 'c', NULL), (5, 'd', 'z')"]
 DELETE, EMPTY, UPDATE = "DELETE FROM item WHERE id = 2", "DELETE FROM item", "UPDATE item SET name = name || '!'"
 COLUMNS = "id INTEGER PRIMARY KEY, name TEXT, note TEXT"
+ALIKE = ["note = NULL", "note = 'same'", "name = 'same'", "note = name", "name = 'same', note = 'same'"]
+
+ORDER = {"id": "integer NOT NULL PRIMARY KEY AUTOINCREMENT", "total": "decimal NOT NULL"}
+INDEX = "CREATE INDEX by_total ON orders(total)"
+UNPAY, ZERO = "UPDATE orders SET paid = 0", "UPDATE orders SET paid = 0, qty = 0"
 
 
 def rebuild(columns, values, table="item", to=None):
     """As Django, Prisma and Alembic do it."""
     return [f"CREATE TABLE copy({columns})", f"INSERT INTO copy SELECT {values} FROM {table}", f"DROP TABLE {table}",
             f"ALTER TABLE copy RENAME TO {to or table}"]
+
+
+def declare(names):
+    return ", ".join(f"{name} {ORDER.get(name, 'bool NOT NULL')}" for name in names.split())
+
+
+def orders(names):
+    return [f"CREATE TABLE orders({declare(names)})", INDEX,
+            "INSERT INTO orders(total, qty, paid) SELECT value * 1.5, value % 3, value % 2 FROM json_each('[1,2,3,4,5,6,7,8]')"]
+
+
+def add_field(names, new, table="orders"):
+    """As Django does it: the fields that it has renamed come last, and the new one has no DEFAULT."""
+    return [*rebuild(declare(f"{names} {new}"), ", ".join([*names.split(), "0"]), table), INDEX.replace("orders", table)]
 
 
 def swap(template, a, b):
@@ -28,9 +47,42 @@ def one_by_one(statements):
     return [[sql] for sql in statements]
 
 
+def random_migrations(rng):
+    """Also returns whether they only add and rename. New columns may have the very value that the mistake has spread."""
+    table, columns, migrations, is_plain = "item", ["name", "note"], [], True
+    for n in range(rng.randint(1, 4)):
+        old, new, kind = rng.choice(columns), f"c{n}", rng.randrange(9)
+        alter, default = f"ALTER TABLE {table}", rng.choice(["NULL", "'same'"])
+        if kind == 0:
+            statements, table = [f"{alter} RENAME TO t{n}"], f"t{n}"
+        elif kind == 1:
+            statements, columns[columns.index(old)] = [f"{alter} RENAME {old} TO {new}"], new
+        elif kind == 2:
+            statements, columns = [f"{alter} ADD {new} TEXT DEFAULT {default}"], [*columns, new]
+        elif kind == 3:
+            statements = swap(f"{alter} RENAME {{}} TO {{}}", *rng.sample(columns, 2))
+        elif kind == 4:
+            columns = [c for c in columns if c != old] + [rng.choice([old, new])]
+            # The comment keeps the table's SQL from ending as it began, which would hide the migration from the history.
+            statements = [f"{alter} DROP {old}", f"{alter} ADD {columns[-1]} /* {n} */ TEXT DEFAULT {default}"]
+        elif kind == 5:
+            statements = [f"{alter} RENAME {old} TO {new}", f"{alter} ADD {old} TEXT DEFAULT {default}"]
+            columns = [new if c == old else c for c in columns] + [old]
+        else:
+            columns = rng.choice([[*columns, new], rng.sample([*columns, new], len(columns) + 1)])
+            values = [rng.choice(["'same'", "'for ' || id"]) if c == new else c for c in columns]
+            statements = rebuild("id INTEGER PRIMARY KEY, " + ", ".join(f"{c} TEXT" + " NOT NULL" * (c == new) for c in columns),
+                                 ", ".join(["id", *values]), table)
+        if kind in (3, 4, 5) and rng.randrange(2):
+            statements += rebuild("id INTEGER PRIMARY KEY, " + ", ".join(f"{c} /* {n} */ TEXT" for c in columns), "id, " + ", ".join(columns), table)
+        is_plain &= kind < 3
+        migrations += rng.choice([[statements], [statements], one_by_one(statements)])
+    return migrations, is_plain
+
+
 def rows_of(run):
     return {name: sorted(map(repr, map(tuple, run(f"SELECT * FROM {name}"))))
-            for name, in list(run("SELECT name FROM sqlite_schema WHERE type = 'table'"))}
+            for name, in list(run("SELECT name FROM sqlite_schema WHERE type = 'table' AND name <> 'sqlite_sequence'"))}
 
 
 class TestMigrated(UndoTest):
@@ -94,12 +146,64 @@ class TestMigrated(UndoTest):
         swapped = swap("ALTER TABLE item RENAME {} TO {}", "name", "note")
         self.assert_follows(DELETE, swapped)
         self.assert_follows(EMPTY, *one_by_one(swapped))
-        self.assert_stops("item.name cannot be told", EMPTY, swapped)
-        self.assert_stops("cannot follow table item", "UPDATE item SET note = name", swapped)
+        self.assert_stops("item.note cannot be told", EMPTY, swapped)
+        self.assert_stops("item.note cannot be told", "UPDATE item SET note = name", swapped)
         two = [f'CREATE TABLE "{name}"({COLUMNS})' for name in ("item", "other")] + ITEMS[1:]
         swapped = swap("ALTER TABLE {} RENAME TO {}", "item", "other")
         self.assert_follows(DELETE, *one_by_one(swapped), start=two)
         self.assert_stops("it may be other now", EMPTY, swapped, start=two)
+
+    def test_a_name_that_may_have_been_passed_on_is_not_trusted_where_the_rows_prove_nothing(self):
+        for names in "id qty paid total", "id total qty paid":
+            start, others = orders(names), names.replace(" paid", "")
+            legacy = ["ALTER TABLE orders RENAME paid TO legacy", *add_field(f"{others} legacy", "paid")]
+            at_once = rebuild(declare(names.replace("paid", "legacy") + " paid"), "*, 0", "orders")
+            reset = ["ALTER TABLE orders DROP paid", *add_field(others, "paid")]
+            swapped = swap("ALTER TABLE orders RENAME {} TO {}", "qty", "paid") + add_field("id total qty paid", "vip")
+            for mistake, migration in ((UNPAY, legacy), (UNPAY, at_once), (UNPAY, reset), ("DELETE FROM orders WHERE paid", reset),
+                                       ("UPDATE orders SET paid = qty", swapped)):
+                self.assert_stops("orders.paid cannot be told", mistake, migration, start=start)
+            self.assert_stops("cannot be told", ZERO, swapped, start=start)
+            self.assert_follows("DELETE FROM orders WHERE id = 2", legacy, start=start)
+        self.assert_stops("item.name cannot be told", UPDATE, ["ALTER TABLE item ADD twin TEXT", *rebuild(f"{COLUMNS}, twin TEXT", "id, name, note, name")])
+
+    def test_a_field_can_be_added_after_a_mistake_that_made_columns_alike(self):
+        for names in "id qty paid total", "id total qty paid":
+            for mistake in UNPAY, ZERO, "UPDATE orders SET paid = qty":
+                self.assert_follows(mistake, add_field(names, "vip"), start=orders(names))
+        twice = add_field("id qty paid total", "vip") + add_field("id qty paid total vip", "big")
+        self.assert_follows(ZERO, twice, start=orders("id qty paid total"))
+        self.assert_follows(UNPAY, ["ALTER TABLE orders RENAME paid TO done"], add_field("id qty total done", "vip"),
+                            start=orders("id qty paid total"))
+        self.assert_follows(EMPTY, ["ALTER TABLE item ADD n", "CREATE INDEX i ON item(n)", "CREATE TABLE other(x)"])
+
+    def test_a_column_in_doubt_does_no_harm_if_all_readings_agree(self):
+        start = [*orders("id total qty paid"), UNPAY]
+        for mistake in "DELETE FROM orders WHERE id = 2", "UPDATE orders SET total = total + 1":
+            self.assert_follows(mistake, ["ALTER TABLE orders RENAME paid TO legacy", *add_field("id total qty legacy", "paid")], start=start)
+
+    def test_tables_that_are_renamed_and_rebuilt_together_are_told_apart(self):
+        links = "CREATE TABLE {0}_{1}(id integer NOT NULL PRIMARY KEY, {0}_id bigint NOT NULL REFERENCES {0}(id), tag_id bigint NOT NULL)"
+        start, migration = orders("id qty paid total"), ["ALTER TABLE orders RENAME TO purchase"]
+        for n, field in enumerate(["tags", "marks"]):
+            start += [links.format("orders", field), f"INSERT INTO orders_{field} SELECT id, 9 - id, id % 3 + {n} FROM orders"]
+            migration += [links.format("purchase", field), f"INSERT INTO purchase_{field} SELECT * FROM orders_{field}", f"DROP TABLE orders_{field}"]
+        start += ["CREATE TABLE unused(id integer PRIMARY KEY, total)"]
+        migration += [*add_field("id qty paid total", "vip", "purchase"), "CREATE TABLE unrelated(id integer PRIMARY KEY)", "DROP TABLE unused"]
+        self.c.sql("PRAGMA foreign_keys = OFF")
+        for mistake in UNPAY, "DELETE FROM orders_tags WHERE id = 2", "DELETE FROM orders_marks WHERE id = 2":
+            self.assert_follows(mistake, migration, start=start)
+
+    def test_a_few_rows_show_no_rule_for_many_and_what_is_assumed_is_said(self):
+        start, most = orders("id qty paid total"), "DELETE FROM orders WHERE id > 2"
+        added, fill = add_field("id qty paid total", "big"), "UPDATE orders SET big = 1 WHERE total < 4"
+        for migrations in [[*added, fill]], [added], [["ALTER TABLE orders ADD big DEFAULT 0", fill]]:
+            self.assert_stops("orders (id=3) cannot come back: its big cannot be told", most, *migrations, start=start)
+        self.assert_follows(most, ["ALTER TABLE orders ADD big DEFAULT 0"], start=start)
+        for mistake, n_notes in ("DELETE FROM orders WHERE id > 4", 1), (UNPAY, 0):
+            txid, _ = self.play(start, mistake, [added])
+            for flags, code in ([], 1), (["--sql"], 0), (["--yes"], 0):
+                self.assertEqual(self.cli(txid, *flags, code=code).stderr.count("are assumed to have big = 0"), n_notes)
 
     def test_old_values_do_not_go_into_another_column_or_table(self):
         drop = "ALTER TABLE item DROP note"
@@ -165,33 +269,15 @@ class TestMigrated(UndoTest):
     def test_random_migrations_give_the_rows_without_the_mistake_or_a_refusal(self):
         print(f"TEST_SEED={SEED}")
         rng, n_undone = random.Random(SEED), 0
-        for _ in range(25):
-            table, columns, migrations, is_plain = "item", ["name", "note"], [], True
-            for n in range(rng.randint(1, 4)):
-                old, new, kind = rng.choice(columns), f"c{n}", rng.randrange(8)
-                if kind == 0:
-                    statements, table = [f"ALTER TABLE {table} RENAME TO t{n}"], f"t{n}"
-                elif kind == 1:
-                    statements, columns[columns.index(old)] = [f"ALTER TABLE {table} RENAME {old} TO {new}"], new
-                elif kind == 2:
-                    statements, columns = [f"ALTER TABLE {table} ADD {new} TEXT DEFAULT 'd{n}'"], [*columns, new]
-                elif kind == 3:
-                    statements = swap(f"ALTER TABLE {table} RENAME {{}} TO {{}}", *rng.sample(columns, 2))
-                elif kind == 4:
-                    statements = [f"ALTER TABLE {table} DROP {old}", f"ALTER TABLE {table} ADD {new} TEXT"]
-                    columns[columns.index(old)] = new
-                else:
-                    columns = rng.sample([*columns, new], len(columns) + 1)
-                    values = [rng.choice(["'same'", "'for ' || id"]) if c == new else c for c in columns]
-                    statements = rebuild("id INTEGER PRIMARY KEY, " + ", ".join(f"{c} TEXT" + " NOT NULL" * (c == new) for c in columns),
-                                         ", ".join(["id", *values]), table)
-                is_plain &= kind < 3
-                migrations += rng.choice([[statements], one_by_one(statements)])
-            mistake = rng.choice([DELETE, EMPTY, UPDATE, "UPDATE item SET note = NULL", "UPDATE item SET id = 4 WHERE id = 5"])
+        for _ in range(60):
+            migrations, is_plain = random_migrations(rng)
+            mistake = rng.choice([DELETE, EMPTY, UPDATE, "UPDATE item SET id = 4 WHERE id = 5", "DELETE FROM item WHERE id > 1",
+                                  *(f"UPDATE item SET {alike}" for alike in ALIKE)])
             with self.subTest(mistake=mistake, migrations=migrations):
                 txid, expected = self.play(ITEMS, mistake, migrations)
                 before, done = rows_of(self.c.sql), self.cluster.cli("undo", self.database, str(txid), "--yes")
-                self.assertTrue(done.returncode == 0 or (not is_plain and "by hand" in done.stderr), done.stderr)
+                is_refused = "by hand" in done.stderr or "has changed since" in done.stderr  # a copy can swap the values in place
+                self.assertTrue(done.returncode == 0 or (not is_plain and is_refused), done.stderr)
                 self.assert_rows(before if done.returncode else expected)
                 n_undone += done.returncode == 0
         self.assertGreater(n_undone, 3)
