@@ -141,6 +141,27 @@ class Open(Late):
         self.assert_kept()
         self.assert_goes_on(1)
 
+    def check_behind_a_commit(self, *suffixes):
+        """The client has its answer, and the daemon has yet to take the fence back."""
+        self.with_wal()
+        self.adopt()
+        with self.node.client(self.database) as client:
+            client.sql("BEGIN")
+            client.sql("INSERT INTO later VALUES (1)")
+            try:
+                client.call("sql_then_signal", "main", "COMMIT", self.node.pid(), signal.SIGSTOP)
+                self.put("cp", *suffixes)
+            finally:
+                os.kill(self.node.pid(), signal.SIGCONT)
+        self.assert_kept()
+        self.assert_goes_on(1)
+
+    def test_cp_just_behind_a_commit(self):
+        self.check_behind_a_commit("-wal")
+
+    def test_cp_with_the_index_just_behind_a_commit(self):
+        self.check_behind_a_commit("-shm", "-wal")
+
     def test_the_index_alone_changes_nothing(self):
         self.with_wal()
         self.adopt()
