@@ -2,6 +2,7 @@
 """A WAL, a journal or an index arrives apart from its database. What it holds becomes the database or
 is kept with a file that opens, and no commit of the cluster is lost."""
 import contextlib
+import fcntl
 import os
 import pathlib
 import shutil
@@ -16,6 +17,13 @@ from test_adopt import ADOPTED, AdoptTest, count, files
 
 ROWS = 300
 CLOSES = {"FLOTILLA_CLOSE_AFTER": "1s"}
+
+
+def is_free(fence):
+    with open(fence, "r+b") as f, contextlib.suppress(BlockingIOError):
+        fcntl.lockf(f, fcntl.LOCK_EX | fcntl.LOCK_NB, 1)
+        return True
+    return False
 
 
 class SideFiles(AdoptTest):
@@ -146,15 +154,17 @@ class Open(Late):
         self.with_wal()
         self.adopt()
         with self.node.client(self.database) as client:
-            client.sql("BEGIN")
-            client.sql("INSERT INTO later VALUES (1)")
-            try:
-                client.call("sql_then_signal", "main", "COMMIT", self.node.pid(), signal.SIGSTOP)
-                self.put("cp", *suffixes)
-            finally:
-                os.kill(self.node.pid(), signal.SIGCONT)
+            for commits in range(1, 1000):
+                try:
+                    client.call("sql_then_signal", "main", "INSERT INTO later VALUES (1)", self.node.pid(), signal.SIGSTOP)
+                    wait_for("it to stop", lambda: rot.is_stopped(self.node.pid()))
+                    if is_free(f"{self.file}-fence"):
+                        self.put("cp", *suffixes)
+                        break
+                finally:
+                    os.kill(self.node.pid(), signal.SIGCONT)
         self.assert_kept()
-        self.assert_goes_on(1)
+        self.assert_goes_on(commits)
 
     def test_cp_just_behind_a_commit(self):
         self.check_behind_a_commit("-wal")
