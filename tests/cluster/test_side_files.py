@@ -155,8 +155,10 @@ class Open(Late):
         self.adopt()
         with self.node.client(self.database) as client:
             for commits in range(1, 1000):
+                client.sql("BEGIN")
+                client.sql("INSERT INTO later VALUES (1)")
                 try:
-                    client.call("sql_then_signal", "main", "INSERT INTO later VALUES (1)", self.node.pid(), signal.SIGSTOP)
+                    client.call("sql_then_signal", "main", "COMMIT", self.node.pid(), signal.SIGSTOP)
                     wait_for("it to stop", lambda: rot.is_stopped(self.node.pid()))
                     if is_free(f"{self.file}-fence"):
                         self.put("cp", *suffixes)
