@@ -67,7 +67,6 @@ static inline void run_kill(pid_t pid)
 struct replicated;
 
 #define RUN_AUTOCHECKPOINT 1000 /* frames: SQLite's default */
-#define RUN_LINGER_MS 20        /* short, because the end of a read is not seen */
 
 /* The steps of a checkpoint (ext/checkpoint.c). */
 enum run_checkpoint {
@@ -92,9 +91,9 @@ struct run_methods
     /* True: the program should get the lock before it reads again. */
     bool (*unlock)(struct replicated *r);
 
-    /* It has no snapshot yet: queue for the lock, and have it kept for RUN_LINGER_MS. True: no daemon
-     * keeps it, so the connection does, and the caller must call lapse after that time. */
-    bool (*reserve)(struct replicated *r);
+    /* It has no snapshot yet: queue for the lock, and have it kept for a moment. More than 0: no daemon
+     * keeps it, so the connection does, and the caller must call lapse after that many ms. */
+    int (*reserve)(struct replicated *r);
     void (*lapse)(struct replicated *r);
 
     /* A write of whole headers and pages to the WAL. That of a commit frame's page returns when

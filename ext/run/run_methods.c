@@ -10,6 +10,7 @@
 
 #define PAGE_SIZE_LIKELY 4096 /* SQLite's default; the program's own shows only at COMMIT */
 #define COPY_BYTES 65536
+#define LINGER_MS 20 /* short, because the end of a read is not seen */
 #define DOUBLINGS_MAX 5
 #define COUNTER_AT 24 /* in SQLite's database header: the file change counter, */
 #define VALID_AT 92   /* and its value when the header's size was written */
@@ -48,6 +49,21 @@ static int lock_first(struct replicated *r, int ms)
     return rc == SQLITE_OK ? create_lock(r, PAGE_SIZE_LIKELY) : rc;
 }
 
+/* On a busy machine the program may need longer than the lock is kept for it, and would never get a turn. */
+static int lock_again(struct replicated *r, int ms)
+{
+    int64_t asked_at = uptime_ms();
+    int rc = lock_for_program(r, ms);
+
+    if (asked_at < r->kept_until) {
+        r->late_turns -= r->late_turns > 0;
+    } else if (r->kept_until != 0 && (rc != SQLITE_OK || lock_snapshot_is_stale(r))) {
+        r->late_turns += r->late_turns < DOUBLINGS_MAX;
+    }
+    r->kept_until = 0;
+    return rc;
+}
+
 static int lock(struct replicated *r, int ms, bool is_first)
 {
     if (r->program_pads) {
@@ -58,7 +74,7 @@ static int lock(struct replicated *r, int ms, bool is_first)
         replicated_error(r, 0, "its file was truncated from outside: open the database again");
         return SQLITE_CANTOPEN;
     }
-    return is_first ? lock_first(r, ms) : lock_for_program(r, ms);
+    return is_first ? lock_first(r, ms) : lock_again(r, ms);
 }
 
 static bool has_committed(struct replicated *r)
@@ -96,22 +112,24 @@ static bool unlock(struct replicated *r)
 
 /* The program's busy timeout is not known, and its readers wait meanwhile. So the wait is short,
  * and grows only while others keep committing: then the queue moves, but is long. */
-static bool reserve(struct replicated *r)
+static int reserve(struct replicated *r)
 {
     uint8_t before[INDEX_HEADER];
+    int linger_ms = LINGER_MS << r->late_turns;
 
     if (r->wal == NULL || r->write != WRITE_NONE) {
-        return false;
+        return 0;
     }
     index_copy(&r->index, before);
-    if (lock_guess(r, GUESS_LEAST_MS << r->long_queues, RUN_LINGER_MS)) {
-        r->long_queues = 0;
+    if (lock_guess(r, GUESS_LEAST_MS << r->long_queues, linger_ms)) {
+        r->kept_until = uptime_ms() + linger_ms;
+        r->long_queues = r->late_turns > 0 ? r->long_queues : 0;
     } else if (!index_is_published(&r->index, before)) {
         r->long_queues += r->long_queues < DOUBLINGS_MAX;
     } else {
         r->long_queues -= r->long_queues > 0;
     }
-    return r->write == WRITE_PARKED;
+    return r->write == WRITE_PARKED ? linger_ms : 0;
 }
 
 static void lapse(struct replicated *r)

@@ -512,6 +512,29 @@ class TestRestarts(RunTest):
         p.do("SELECT count(*) FROM t")  # a retry is expected, so the lock is kept for it
         other.sql(INSERT)  # long before the leader would take it back
 
+    def test_a_program_that_is_slow_between_its_read_and_its_write_gets_a_turn(self):
+        """As on a busy machine; with its daemon, and without."""
+        def write_slowly():
+            p.do("BEGIN")
+            p.do("SELECT 1 FROM t LIMIT 1")
+            time.sleep(0.1)
+            try:
+                p.do(INSERT)
+            except SqlError:
+                p.do("ROLLBACK")
+                return False
+            p.do("COMMIT")
+            return True
+        self.make_table()
+        node = self.cluster.followers()[0]
+        for _ in range(3):  # so that the lock is never free
+            self.client(self.cluster.leader(), timeout=5.0).send("transactions", "main", ["BEGIN IMMEDIATE", INSERT, "COMMIT"], 1 << 20, 5)
+        for has_daemon in True, False:
+            p = self.program(node, timeout_ms=10000)
+            if not has_daemon:
+                node.kill(signal.SIGTERM)
+            wait_for("a turn", write_slowly, 30)
+
     def test_an_election_is_waited_for_without_a_busy_timeout(self):
         self.make_table()
         leader = self.cluster.leader()

@@ -95,8 +95,10 @@ void session_want_lock(struct session *s, bool wants)
 void session_reserve(struct session *s, struct call *c)
 {
     call_may_wait(c);
-    if (s->ext.methods->reserve(s->ext.r)) {
-        s->lapses_at = run_now() + RUN_LINGER_MS;
+    int ms = s->ext.methods->reserve(s->ext.r);
+
+    if (ms > 0) {
+        s->lapses_at = run_now() + ms;
     }
 }
 
