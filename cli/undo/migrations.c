@@ -186,7 +186,7 @@ static void translate_row(const struct undo_migration *m, struct undo_change *c,
     }
 }
 
-/* An unproven column does no harm where the mistake has kept its value, or deleted the one that all other rows have. */
+/* A column matched by name alone is safe only if the mistake left it unchanged, or deleted a row that had the common value. */
 void undo_translate(struct undo *u, struct undo_change *c)
 {
     const struct undo_migration *m = next_of(u, json_text(c->json, "table", ""), c->txid);
@@ -250,7 +250,7 @@ void undo_see_fill(const struct undo_table *t, const struct undo_change *c)
     }
 }
 
-/* A few rows show no rule for many. And once most rows have left the first value, the column looks back-filled. */
+/* Why an added column's value cannot be assumed for n_back restored rows, or NULL: too few rows show it, or it was back-filled. */
 static const char *doubt_of(struct undo *u, const struct undo_table *t, const char *name, json_t *column, long long n_back)
 {
     const char *holders = undo_text(u, "SELECT count(*) FROM main.\"%w\" WHERE \"%w\" IS ?", t->name, name);

@@ -20,9 +20,9 @@ struct comparison
     long long key_shape[2];     /* a digest of its columns' kinds, and of the use of rowids */
     long long n_rows;           /* that are in both */
     size_t anchor;              /* the last place of a new column that has proved to keep its name and values */
-    bool is_in_place;           /* the table has its row of sqlite_schema and its root page */
-    bool is_direct;             /* no statement was left over to drop a column or pass on its name */
-    bool is_only_altered;       /* by RENAME and ADD COLUMN, so no column has moved */
+    bool is_in_place;           /* the table has kept its row of sqlite_schema and its root page */
+    bool is_direct;             /* the migration had too few statements to replace a column under its name */
+    bool is_only_altered;       /* it used only RENAME and ADD COLUMN, so no column has moved */
 };
 
 static const char *cell(json_t *columns, size_t i, size_t what)
@@ -159,7 +159,7 @@ static unsigned compare_columns(struct comparison *c, struct undo_migration *m)
     json_t *taken = must(json_object());
     unsigned n_kept = 0;
 
-    for (size_t i = json_array_size(c->old); i-- > 0;) { /* backwards, since only a later column is an anchor */
+    for (size_t i = json_array_size(c->old); i-- > 0;) { /* backwards: a proven column vouches for those before it */
         const char *name = find_successor(c, m, i);
         bool is_key = *cell(c->old, i, KIND) != '0';
 
@@ -179,7 +179,7 @@ static unsigned compare_columns(struct comparison *c, struct undo_migration *m)
     return n_kept;
 }
 
-/* The fewest for the new schema: one to make, rename or drop a thing, and one for a copy to take a dropped table's name. */
+/* The fewest statements that lead to the new schema: one to create, rename or drop an object, and one for a copy to take a dropped table's name. */
 static const char statements_needed[] = "SELECT sum(n) FROM (SELECT (a.name IS NOT b.name) + CASE WHEN a.rootpage AND a.sql <> b.sql "
     "THEN (SELECT count(DISTINCT name) - min(sum(is_new), sum(NOT is_new)) FROM (SELECT name, 1 AS is_new FROM "
     "pragma_table_xinfo(b.name, 'main') UNION ALL SELECT name, 0 FROM pragma_table_xinfo(a.name, 'past'))) ELSE 0 END AS n "

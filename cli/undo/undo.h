@@ -116,7 +116,7 @@ struct undo_migration
     bool is_guess;              /* no RENAME has put the successor in its place, so it may be an unrelated table */
     bool hides_rows;            /* the history does not show which rows are new */
     json_t *successors, *added; /* for each old column its new name, or null; and as in undo_table. NULL: unknown */
-    json_t *unproven;           /* old columns whose successor only has their name: the value of all rows, or false */
+    json_t *unproven;           /* for each old column matched by name alone: the value that all rows share, or false */
     const char *doubt;          /* why the successor may be another table */
 };
 
@@ -292,7 +292,7 @@ const char *undo_present_column(const struct undo *u, const char *table, const c
 bool undo_follow_table(struct undo *u, struct undo_table *t, const char *old_name, long long txid);
 long long undo_added_at(const struct undo_table *t, const char *column); /* 0: the mistake knew it */
 
-/* Gives the images the columns of today, as far as their table's migrations have been compared. May refuse. */
+/* Renames a change's columns to today's names, through the migrations compared so far. May refuse the undo. */
 void undo_translate(struct undo *u, struct undo_change *c);
 void undo_see_fill(const struct undo_table *t, const struct undo_change *c);
 void undo_adopt_column(struct undo *u, const struct undo_table *t, const struct undo_column *c);
