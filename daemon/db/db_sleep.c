@@ -65,6 +65,7 @@ struct sleep_job
     struct db *db;
     bool syncs, locks;
     uint64_t used_at; /* when it began */
+    uint64_t perms;   /* read after the stamp, which hides every earlier chmod */
     int rc;
 };
 
@@ -90,6 +91,7 @@ static void sleep_run(struct job *job)
     }
     if (j->rc == FLO_OK) {
         j->rc = replica_close_guarded(r, j->locks, &j->db->sleep.guard);
+        j->perms = db_perms_hash(j->db);
     }
 }
 
@@ -118,7 +120,7 @@ static bool is_wanted(const struct db *db, const struct sleep_job *j)
 {
     return db->sleep.used_at != j->used_at || db->sleep.is_awaited || db->pending.head != NULL ||
            !position_equal(db->applied, db->fsm) || db->row->resync_ordered || db->row->pages != PAGES_HERE ||
-           db_perms_are_due(db->node, db->row);
+           db_perms_are_due(db->node, db->row) || db_perms_are_new(db, j->perms);
 }
 
 static void sleep_done(struct job *job)

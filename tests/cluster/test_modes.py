@@ -97,6 +97,17 @@ class TestModes(harness.ClusterTest):
         os.chown(self.cluster[2].db(name), -1, team)
         wait_for("the group", lambda: all(n.db(name).stat().st_gid == team for n in self.cluster))
 
+    def test_a_change_just_before_a_database_is_closed_counts(self):
+        """Some of these fall between the daemon's last look at the files and their closing."""
+        node, names = self.cluster[1], [f"late{i}" for i in range(12)]
+        for i, name in enumerate(names):
+            with node.client(name) as c:
+                c.sql("CREATE TABLE t(x)")
+            time.sleep(0.15 + 0.02 * i)
+            node.db(name).chmod(0o600)
+        for name in names:
+            self.everywhere(name, CLOSED)
+
     def test_a_node_that_was_away_tells_its_stale_file_from_a_chmod(self):
         away, here = self.cluster[3], [self.cluster[1], self.cluster[2]]
         stale, opened, both = (self.make(name, CLOSED) for name in ("stale", "opened", "both"))

@@ -208,6 +208,7 @@ void perms_step_end(struct perms_step *s)
 
     db->perms.n_steps--;
     db->perms.are_proposed = false;
+    db->perms.have_failed = s->has_failed;
     if (s->file != 0 && s->value[0] != '\0' && db->row != nullptr && !db->node->closing) {
         if (!is_same(s->wish, s->value)) {
             rc = is_same(s->value, value_for(db->node, db->name))
@@ -283,6 +284,11 @@ void db_perms_seen(struct db *db, uint64_t hash)
         (hash != db->row->perms_file || db_perms_are_due(db->node, db->row))) {
         post_step(db);
     }
+}
+
+bool db_perms_are_new(const struct db *db, uint64_t hash)
+{
+    return hash != 0 && db->row->perms_file != 0 && hash != db->row->perms_file && !db->perms.have_failed;
 }
 
 bool db_perms_are_pending(struct db *db)

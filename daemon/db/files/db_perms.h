@@ -26,6 +26,7 @@ struct db_perms
     struct pos_perms asked;
     unsigned n_steps;
     bool are_proposed;
+    bool have_failed; /* the last step could not set them */
 };
 
 /* One comparison of file and registry. The caller's job runs it on the database's worker; perms_step_end frees it. */
@@ -40,6 +41,9 @@ uint64_t db_perms_hash(const struct db *db);
 /* Queue a step if the registry has news; or if this is not the hash that the last one found. */
 void db_follow_perms(struct db *db);
 void db_perms_seen(struct db *db, uint64_t hash);
+
+/* Has the file had a chmod since the last step? Then its database must not go to sleep. */
+bool db_perms_are_new(const struct db *db, uint64_t hash);
 
 /* True until file and registry agree, as far as they can. First content waits for that. */
 bool db_perms_are_pending(struct db *db);
