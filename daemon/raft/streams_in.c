@@ -30,7 +30,8 @@ struct incoming
     struct raft_message message; /* whose body is being read */
     uint8_t *body;               /* owned; NULL: heads are being read */
     size_t n_body, n_read;
-    uint64_t begun_at, heartbeat_at; /* uv_now(), for this body */
+    uint64_t whole_at;     /* uv_now(), when the last message was complete */
+    uint64_t heartbeat_at; /* for this body */
     bool may_be_overdue;
 };
 
@@ -92,8 +93,8 @@ static void begin_body(struct incoming *in, size_t n, struct cursor *c)
     in->body = raft_need(raft_malloc(n));
     in->n_body = n;
     in->n_read = here;
-    in->begun_at = in->heartbeat_at = uv_now(in->streams->loop);
-    in->may_be_overdue = in->begun_at < in->streams->tolerant_until;
+    in->heartbeat_at = uv_now(in->streams->loop);
+    in->may_be_overdue = in->heartbeat_at < in->streams->tolerant_until;
     memcpy(in->body, cursor_bytes(c, here), here);
 }
 
@@ -101,16 +102,21 @@ static void begin_body(struct incoming *in, size_t n, struct cursor *c)
  * them, which tells the leader that this node is alive, too.
  *
  * The first overdue message is an exception. If only the leader's link is thin, the other nodes
- * should elect another. If messages are still overdue after that, more elections would not help. */
+ * should elect another. If messages are still overdue after that, more elections would not help.
+ * The time counts from the message before: on a full link one stream can starve another for seconds,
+ * and an election needs both followers to run out of patience. */
 static void heartbeat_in_body(struct incoming *in)
 {
     uint64_t now = uv_now(in->streams->loop);
-    bool overdue = now - in->begun_at > OVERDUE_MS;
+    bool overdue = now - in->whole_at > OVERDUE_MS;
 
+    if (now - in->heartbeat_at < HEARTBEAT_MS) {
+        return;
+    }
     if (overdue) {
         in->streams->tolerant_until = now + TOLERANT_MS;
     }
-    if (now - in->heartbeat_at >= HEARTBEAT_MS && (!overdue || in->may_be_overdue)) {
+    if (!overdue || in->may_be_overdue) {
         struct raft_message heartbeat = message_heartbeat(&in->message);
 
         in->heartbeat_at = now;
@@ -124,6 +130,7 @@ static void end_body(struct incoming *in)
 
     message_take_body(&m, in->body);
     in->body = NULL;
+    in->whole_at = uv_now(in->streams->loop);
     deliver(in, &m);
 }
 
@@ -147,6 +154,7 @@ static int take_head(struct incoming *in, struct cursor *c)
     if (rc != FLO_OK) {
         *c = all;
     } else if (n_body == 0) {
+        in->whole_at = uv_now(in->streams->loop);
         deliver(in, &in->message);
     } else {
         begin_body(in, n_body, c);
@@ -222,6 +230,7 @@ void streams_accept(void *data, uint32_t id, const char *sender, struct channel 
 
     in->streams = s;
     in->id = id;
+    in->whole_at = uv_now(s->loop);
     in->channel = channel;
     snprintf(in->sender, sizeof in->sender, "%s", sender);
     buf_init(&in->heads, MESSAGE_START + MESSAGE_HEAD_MAX + READ_BYTES);

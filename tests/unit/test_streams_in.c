@@ -135,7 +135,16 @@ static void only_the_first_overdue_message_allows_an_election(void **state)
     assert_int_equal(trickle(&append, 200), 10);
     assert_int_equal(trickle(&append, 200), BODY_BYTES - 1);
     now += 3600000;
+    assert_int_equal(trickle(&append, 0), 0);
     assert_int_equal(trickle(&append, 200), 10);
+}
+
+static void silence_before_a_message_counts_towards_its_time(void **state)
+{
+    (void)state;
+    assert_int_equal(trickle(&append, 0), 0);
+    now += 1500;
+    assert_int_equal(trickle(&append, 200), 2);
 }
 
 int main(void)
@@ -145,6 +154,7 @@ int main(void)
         TEST(slow_entries_count_as_heartbeats),
         TEST(those_of_a_snapshot_claim_nothing_about_the_log),
         TEST(only_the_first_overdue_message_allows_an_election),
+        TEST(silence_before_a_message_counts_towards_its_time),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
