@@ -160,6 +160,13 @@ static int lock_from_daemon(struct replicated *r, struct wire_msg *answer, bool 
     return rc;
 }
 
+/* Without the daemon, only a supervisor keeps the lock that it has guessed. For its program that is the only way
+ * to a turn, so the guess gets all its time. Other guesses merely bring the replica up to date. */
+static bool is_brief_guess(const struct replicated *r)
+{
+    return r->is_guessing && (r->client.program == 0 || (r->client.frames.fd >= 0 && !r->client.lame_duck));
+}
+
 static int lock_anywhere(struct replicated *r, struct wire_msg *answer, bool *interrupted)
 {
     int rc = lock_from_daemon(r, answer, interrupted);
@@ -168,7 +175,7 @@ static int lock_anywhere(struct replicated *r, struct wire_msg *answer, bool *in
         return rc;
     }
     r->asked_to_share = false;
-    if (r->is_guessing && r->deadline > uptime_ms() + GUESS_DETOUR_MS) { /* it only brings the replica up to date */
+    if (is_brief_guess(r) && r->deadline > uptime_ms() + GUESS_DETOUR_MS) {
         r->deadline = uptime_ms() + GUESS_DETOUR_MS;
     }
     rc = failover_lock(r, r->deadline, &answer->grant.grant, &answer->grant.txid,
@@ -200,7 +207,7 @@ int lock_request(struct replicated *r, struct wire_msg *answer, bool *interrupte
             rc = rc == FLO_OK ? FLO_BUSY : rc;
         }
         if (rc == FLO_OK || !lock_transient(rc) || left <= 0 || *interrupted ||
-            r->queuing == QUEUE_IN_USE || r->is_guessing) {
+            r->queuing == QUEUE_IN_USE || is_brief_guess(r)) {
             return rc;
         }
         /* A guest that has just waited in line would miss its turn if it slept now. */

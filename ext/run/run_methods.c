@@ -56,6 +56,7 @@ static int lock_again(struct replicated *r, int ms)
     int rc = lock_for_program(r, ms);
 
     if (asked_at < r->kept_until) {
+        r->long_queues -= r->long_queues > 0;
         r->late_turns -= r->late_turns > 0;
     } else if (r->kept_until != 0 && (rc != SQLITE_OK || lock_snapshot_is_stale(r))) {
         r->late_turns += r->late_turns < DOUBLINGS_MAX;
@@ -114,17 +115,14 @@ static bool unlock(struct replicated *r)
  * and grows only while others keep committing: then the queue moves, but is long. */
 static int reserve(struct replicated *r)
 {
-    uint8_t before[INDEX_HEADER];
     int linger_ms = LINGER_MS << r->late_turns;
 
     if (r->wal == NULL || r->write != WRITE_NONE) {
         return 0;
     }
-    index_copy(&r->index, before);
     if (lock_guess(r, GUESS_LEAST_MS << r->long_queues, linger_ms)) {
         r->kept_until = uptime_ms() + linger_ms;
-        r->long_queues = r->late_turns > 0 ? r->long_queues : 0;
-    } else if (!index_is_published(&r->index, before)) {
+    } else if (r->others_wrote || lock_snapshot_is_stale(r)) { /* before this wait, or during it */
         r->long_queues += r->long_queues < DOUBLINGS_MAX;
     } else {
         r->long_queues -= r->long_queues > 0;

@@ -535,6 +535,18 @@ class TestRestarts(RunTest):
                 node.kill(signal.SIGTERM)
             wait_for("a turn", write_slowly, 30)
 
+    def test_without_its_daemon_it_gets_a_turn_in_a_long_queue(self):
+        self.make_table()
+        node = self.cluster.followers()[0]
+        p = self.program(node, timeout_ms=20000)
+        p.do(INSERT)
+        node.kill(signal.SIGTERM)
+        for _ in range(3):
+            self.client(self.cluster.leader(), timeout=5.0).send("transactions", "main", ["BEGIN IMMEDIATE", INSERT, "COMMIT"], 1 << 20, 80)
+        for _ in range(3):
+            time.sleep(0.3)
+            p.do(INSERT)
+
     def test_an_election_is_waited_for_without_a_busy_timeout(self):
         self.make_table()
         leader = self.cluster.leader()
