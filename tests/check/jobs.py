@@ -78,6 +78,7 @@ TARBALLS = Need("tarballs", """rm -f gcc/flotilla-*-linux-*.tar.gz
 # ---- Jobs ---------------------------------------------------------------------
 
 CLUSTERS = "CLI_TESTS CLUSTER_TESTS"
+HEAVY = Tests("gcc", "HEAVY_TESTS", "shared", CORES)
 IN_MEMORY = {"TMPDIR": "/dev/shm"}
 
 JOBS = [
@@ -109,10 +110,10 @@ JOBS = [
     Job("asan-programs", "ci", SHARED, "ASan, UBSan: cluster tests of each program and worker",
         [SANITIZED, *FOR_CLUSTERS], [Tests("sanitize", "PROGRAM_TESTS", "shared", 3 * CORES)]),
     Job("clusters", "usual", SHARED, "real daemons and clients, the flotilla command",
-        [PLAIN, *FOR_CLUSTERS], [Tests("gcc", CLUSTERS, "shared", 4 * CORES)],
+        [PLAIN, *FOR_CLUSTERS], [HEAVY, Tests("gcc", "LIGHT_TESTS", "shared", 4 * CORES)],
         replaced_by=("asan-programs", "shipped", "clusters-rest")),
     Job("clusters-rest", "ci", SHARED, "the cluster tests that are not in asan-programs or shipped",
-        [PLAIN, *FOR_CLUSTERS], [Tests("gcc", "REMAINING_TESTS", "shared", 5 * CORES)]),
+        [PLAIN, *FOR_CLUSTERS], [HEAVY, Tests("gcc", "REMAINING_TESTS", "shared", 4 * CORES)]),
     Job("sqlite", "usual", SHARED, "a sample of SQLite's own tests",
         [PLAIN, Need("SQLite's tests, from apt", "src/tests/sqlite/build gcc/sqlite-build",
                      after=(PLAIN,), optional=True)],

@@ -185,7 +185,10 @@ PROGRAM_TESTS = $(call cluster_tests,resync guest group joint \
 OTHER_CLUSTER_TESTS = $(filter-out $(PROGRAM_TESTS),$(CLI_TESTS) $(CLUSTER_TESTS))
 # They restart daemons or keep them busy, and suspend none for long.
 SHIPPED_TESTS = $(call cluster_tests,zero_downtime replication limits lifecycle kv)
-REMAINING_TESTS = $(filter-out $(PROGRAM_TESTS) $(SHIPPED_TESTS),$(CLI_TESTS) $(CLUSTER_TESTS))
+# Their nodes run a thread for each of hundreds of databases. With a fraction of a core, a loop waits seconds for its turn.
+HEAVY_TESTS = $(call cluster_tests,many returning)
+LIGHT_TESTS = $(filter-out $(HEAVY_TESTS),$(CLI_TESTS) $(CLUSTER_TESTS))
+REMAINING_TESTS = $(filter-out $(PROGRAM_TESTS) $(SHIPPED_TESTS),$(LIGHT_TESTS))
 # Their deadlines leave seconds to spare, and they compute little: a few may be judged at once.
 SLACK_TESTS = $(call cluster_tests,singleton kv run_faults setlk swap outcomes hrana addresses run \
     orders sql lifecycle tutorial scrub membership disk_full connections) tests/cli/test_cli.py
