@@ -65,7 +65,7 @@ struct sleep_job
     struct db *db;
     bool syncs, locks;
     uint64_t used_at; /* when it began */
-    uint64_t perms;   /* read after the stamp, which hides every earlier chmod */
+    uint64_t perms;   /* the file's permissions, read after the guard's stamp: that stamp shows only later chmods */
     int rc;
 };
 

@@ -30,8 +30,8 @@ struct incoming
     struct raft_message message; /* whose body is being read */
     uint8_t *body;               /* owned; NULL: heads are being read */
     size_t n_body, n_read;
-    uint64_t whole_at;     /* uv_now(), when the last message was complete */
-    uint64_t heartbeat_at; /* for this body */
+    uint64_t whole_at;     /* uv_now() when the previous message had arrived in full */
+    uint64_t heartbeat_at; /* uv_now() when this body began, or last counted as a heartbeat */
     bool may_be_overdue;
 };
 

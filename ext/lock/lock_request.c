@@ -160,8 +160,8 @@ static int lock_from_daemon(struct replicated *r, struct wire_msg *answer, bool 
     return rc;
 }
 
-/* Without the daemon, only a supervisor keeps the lock that it has guessed. For its program that is the only way
- * to a turn, so the guess gets all its time. Other guesses merely bring the replica up to date. */
+/* Most guesses make one short attempt. A supervisor's guess without the daemon goes on until its deadline, because
+ * the supervisor then keeps the lock itself, and its program has no other way to get a turn. */
 static bool is_brief_guess(const struct replicated *r)
 {
     return r->is_guessing && (r->client.program == 0 || (r->client.frames.fd >= 0 && !r->client.lame_duck));

@@ -122,7 +122,7 @@ static int reserve(struct replicated *r)
     }
     if (lock_guess(r, GUESS_LEAST_MS << r->long_queues, linger_ms)) {
         r->kept_until = uptime_ms() + linger_ms;
-    } else if (r->others_wrote || lock_snapshot_is_stale(r)) { /* before this wait, or during it */
+    } else if (r->others_wrote || lock_snapshot_is_stale(r)) { /* others have committed before or during the wait */
         r->long_queues += r->long_queues < DOUBLINGS_MAX;
     } else {
         r->long_queues -= r->long_queues > 0;

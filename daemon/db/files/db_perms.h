@@ -26,7 +26,7 @@ struct db_perms
     struct pos_perms asked;
     unsigned n_steps;
     bool are_proposed;
-    bool have_failed; /* the last step could not set them */
+    bool have_failed; /* the last step could not set the files' permissions */
 };
 
 /* One comparison of file and registry. The caller's job runs it on the database's worker; perms_step_end frees it. */
@@ -42,7 +42,8 @@ uint64_t db_perms_hash(const struct db *db);
 void db_follow_perms(struct db *db);
 void db_perms_seen(struct db *db, uint64_t hash);
 
-/* Has the file had a chmod since the last step? Then its database must not go to sleep. */
+/* Does this result of db_perms_hash differ from the last comparison with the registry? Then the database must stay
+ * open. False after a failed comparison, or the database could never be closed. */
 bool db_perms_are_new(const struct db *db, uint64_t hash);
 
 /* True until file and registry agree, as far as they can. First content waits for that. */
