@@ -3,6 +3,13 @@
  *   the log --> table --once it is replayed--> registry_find
  *                                       '----> REGISTRY_FILE, which answers after a start until then
  *
+ *   node-N                           daemon/members/removal.h
+ *   pepper                           lib/trust/pepper.h
+ *   token/NAME/HASH                  daemon/members/tokens.h
+ *   former/HASH/NAME                 daemon/history/purge.h
+ *   access/db/NAME, access/was/NAME  daemon/db/files/db_perms.h
+ *   purge/NAME, purged/NAME/N        daemon/history/purge.h
+ *
  * A replay passes through outdated values, which would give back rights that were taken away.
  *
  * Any node may propose a change. It takes effect only if the key is still as that node saw it, so a repeated or

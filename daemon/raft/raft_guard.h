@@ -1,6 +1,32 @@
 /* What an application of libraft 0.22 must do so that it is safe and fast:
- * the guards. doc/libraft.md says which file describes each of them (G1, G3, …). A test that is named there
- * without a file is in tests/unit/test_raft_guard.c.
+ * the guards. The file named here gives each one's fault, remedy and test; some numbers are unused. A test that is
+ * named without a file is in tests/unit/test_raft_guard.c.
+ *
+ *   G1   raft_guard_snapshot.c        a crash when the leader's snapshot arrives during a local one
+ *   G3   daemon/fsm.c                 mislabelled snapshots after the commit index has moved back
+ *   G4   store.h                      memory and disk that differ after a failed write
+ *   G5   raft_guard_send.c            lost commits, endless copies and elections on a bad link
+ *   G6   raft_guard.c                 a corrupt log and an unbounded queue in raft_apply
+ *   G8   raft_guard.c                 commits that wait for the next heartbeat
+ *   G10  daemon/fsm.h                 a server that an error of the state machine disables for good
+ *   G11  daemon/leader/leader_read.c  stale reads from a leader that is cut off
+ *   G13  raft_guard.c                 a change of members that a follower reverts
+ *   G14  daemon/fsm.c                 a finished write that is never counted
+ *   G15  raft_guard.c                 a full election timeout after the leader's process has ended
+ *   G17  raft_guard_terms.c           terms that restored nodes reuse
+ *   G18  raft_guard_history.c         a follower from a later copy that stops for good
+ *   G19  raft_guard.c                 endless elections on slow disks
+ *   G20  raft_guard_terms.c           old pre-votes that unseat a new leader
+ *   G21  raft_guard.c                 a stale snapshot whose answer acknowledges the whole log
+ *   G22  raft_guard_early.c           a needless round trip before a follower learns of a commit
+ *   G23  raft_guard_terms.c           an only voter that reuses its term after a restart
+ *   G24  raft_guard_gate.c            acknowledgements of entries whose pages the node lacks
+ *   G25  raft_guard_early.c           a commit index that is lost in a restart
+ *   G26  raft_guard.c                 a follower that gets no more entries after a late rejection
+ *   G27  raft_guard_forgotten.c       a follower that is never repaired after its disk was rolled back
+ *   G28  raft_guard.c                 a handover that leaves nobody leading
+ *   G29  raft_guard_votes.c           a node that withholds its vote because it has not heard of its promotion
+ *   G30  raft_guard_votes.c           a demoted node that neither votes nor stands, while the others still need it
  *
  * The guard wraps functions of struct raft_io before raft_init. All of it runs on the loop's thread.
  * A node calls, in this order:

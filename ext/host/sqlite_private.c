@@ -1,9 +1,37 @@
 /* What SQLite keeps private in a connection: its busy timeout and handler, its hooks, whether it was interrupted,
- * and its counts of changes. doc/sqlite.md says why each is needed, and what happens without it.
+ * and its counts of changes. Each field is used only if its place has been proved.
  *
  * Where these are differs from build to build, and is found out at loading: SQLite's own functions set values on a
  * scratch connection, which are looked for in its memory. An offset counts only if it follows a second change.
- * vdbe.c and pager.c do the same for a statement and a file. */
+ * vdbe.c and pager.c do the same for a statement and a file. These are all the fields:
+ *
+ * - Busy timeout and handler (read; the handler is replaced for one call): to wait in the cluster's queue, and to
+ *   retry with a fresh snapshot. Without it: SQLite's handler polls for the lock, and there is no group commit. A
+ *   connection that was open before the loading gets no default timeout.
+ * - Interrupt flag (read): to end a wait at sqlite3_interrupt(). Without it: the wait runs to its timeout.
+ * - Wal_autocheckpoint (read): to tell automatic checkpoints from the application's. Without it: SQLite's default is
+ *   assumed.
+ * - Hooks; a statement's program (read): to keep the application's code out of group commit, to tell writes from
+ *   reads, and an INSERT that looks nothing up. Without it: no group commit or pipelining, and every write counts as
+ *   a read.
+ * - A statement's result and message (written): to withdraw an error or a ROLLBACK's success that rests on lost
+ *   rows, or a local file's error behind a commit; to say why a read was refused. Without it: as without the hooks.
+ *   The local file's error stays, and only flotilla_client says why.
+ * - Counts of changes (written): to restore changes() before a rerun. Without it: a lost statement fails with
+ *   SQLITE_BUSY_SNAPSHOT.
+ * - A statement's read-only flag (written, on a statement of the extension's): so that an interrupt does not end a
+ *   transaction under flotilla_reserve=always. Without it: a transaction that has not written keeps the lock until
+ *   its last cursor is closed.
+ * - Whether a transaction has changed a file (read): to know the last part of a joint commit. Without it: the parts
+ *   are committed in SQLite's second phase, when a local file may have committed already. With two local files,
+ *   COMMIT fails.
+ * - The function by which the pager gets a page (replaced while transactions before this one are pending): to see
+ *   cached pages too, so that transactions that overlap read only what is committed. Without it: they take turns. So
+ *   they do in a build without mmap_size, which the proof needs.
+ * - A file's locking mode (written): to undo locking_mode=EXCLUSIVE. Without it: statements in that mode fail with
+ *   SQLITE_BUSY.
+ *
+ * The read-only flag is left alone under SQLITE_DEBUG. */
 #include "ext/internal.h"
 
 #include <pthread.h>
