@@ -1,4 +1,4 @@
-# Two images from this tree; doc/containers.md says how to run them.
+# Two images from this tree; doc/guides/containers.md says how to run them.
 #
 #   docker build -t flotilla .                                the daemon and the command
 #   docker build -t flotilla-extension --target extension .   a base for applications

@@ -95,7 +95,7 @@ AS_IF([test ! -f "$SODIUM_STATIC"], [flo_lacks "libsodium.a, the static library:
 AS_IF([test -n "$flo_missing"], [AC_MSG_ERROR([these libraries are missing or too old:$flo_missing
 Install their development packages; on Debian, build-aux/install-packages does that.
 If your distribution's are too old, build the tarball in a Debian 12 container, or build
-those libraries yourself and set PKG_CONFIG_PATH. doc/install.md has the steps for both.])])
+those libraries yourself and set PKG_CONFIG_PATH. doc/guides/install.md has the steps for both.])])
 
 dnl The prompt of `flotilla sql` can then edit lines; readline's licence is not ours.
 PKG_CHECK_MODULES([EDIT], [libedit],

@@ -186,7 +186,7 @@ static int open_log(struct node *n)
     if (rc == FLO_CORRUPT) {
         snprintf(n->errmsg, sizeof n->errmsg,
                  "%.100s: %.240s; keep this directory, and read %.100s",
-                 dir, n->backend->store.journal.errmsg, manual_page("troubleshooting.md"));
+                 dir, n->backend->store.journal.errmsg, manual_page("guides/troubleshooting.md"));
     } else if (rc != FLO_OK) {
         node_fail(n, rc, dir, rc == FLO_NOMEM ? "out of memory" : n->backend->store.journal.errmsg);
     }

@@ -1,7 +1,7 @@
 /* Recovery of a cluster that has lost its majority for good: one surviving
  * directory becomes a cluster of one node, from its own log. What the others
  * had acknowledged without it is lost, so it is done on the survivor that is
- * furthest, by hand, and in two steps (doc/troubleshooting.md):
+ * furthest, by hand, and in two steps (doc/guides/troubleshooting.md):
  *
  *   flotillad … --recover show          prints what this node can build, and a token
  *   flotillad … --recover TOKEN         does it, if the token is still right

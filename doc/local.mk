@@ -1,15 +1,25 @@
 # The manual and the service.
 
 dist_man_MANS = doc/flotilla.1 doc/flotillad.8
-dist_doc_DATA = LICENSE CHANGELOG.md doc/README.md doc/tutorial.md \
-    doc/choosing.md doc/install.md doc/moving.md doc/frameworks.md doc/clients.md doc/containers.md doc/production.md \
-    doc/laptop.md doc/two-machines.md doc/staging.md doc/upgrading.md doc/top.md doc/troubleshooting.md doc/disaster.md \
-    doc/guarantees.md doc/operations.md doc/backup.md doc/changes.md doc/follow.md doc/security.md doc/sql.md doc/http-sql.md \
-    doc/prompt.md doc/key-value.md doc/programs.md doc/databases.md doc/files.md doc/copies.md doc/sqlite.md \
-    doc/attack.md doc/performance.md doc/glossary.md \
-    doc/design.md doc/protocol.md doc/libraft.md doc/roadmap.md \
+dist_doc_DATA = LICENSE CHANGELOG.md doc/README.md doc/tutorial.md doc/guarantees.md doc/roadmap.md \
     doc/flotillad.conf doc/flotilla-run.service doc/flotilla-alerts.yml doc/haproxy.cfg doc/kubernetes.yaml \
     doc/kubernetes-rollout.sh
+guidesdir = $(docdir)/guides
+dist_guides_DATA = \
+    doc/guides/choosing.md doc/guides/clients.md doc/guides/containers.md doc/guides/disaster.md \
+    doc/guides/follow.md doc/guides/frameworks.md doc/guides/install.md doc/guides/laptop.md \
+    doc/guides/moving.md doc/guides/production.md doc/guides/staging.md doc/guides/top.md \
+    doc/guides/troubleshooting.md doc/guides/two-machines.md doc/guides/upgrading.md
+referencedir = $(docdir)/reference
+dist_reference_DATA = \
+    doc/reference/attack.md doc/reference/backup.md doc/reference/changes.md doc/reference/copies.md \
+    doc/reference/databases.md doc/reference/files.md doc/reference/glossary.md doc/reference/http-sql.md \
+    doc/reference/key-value.md doc/reference/operations.md doc/reference/performance.md \
+    doc/reference/programs.md doc/reference/prompt.md doc/reference/security.md doc/reference/sql.md \
+    doc/reference/sqlite.md
+internalsdir = $(docdir)/internals
+dist_internals_DATA = \
+    doc/internals/design.md doc/internals/libraft.md doc/internals/protocol.md
 imagesdir = $(docdir)/images
 dist_images_DATA = doc/images/watch.svg
 systemdunitdir = $(prefix)/lib/systemd/system

@@ -1,4 +1,4 @@
-/* The table-valued function flotilla_changes(from_txid [, to_txid]); see doc/changes.md.
+/* The table-valued function flotilla_changes(from_txid [, to_txid]); see doc/reference/changes.md.
  *
  * Each scan asks the daemon on a connection of its own, and holds one change at a time. It takes none
  * of the database's locks, so it works inside any transaction. */

@@ -1,4 +1,4 @@
-/* Operations over HTTP, through the nodes' key-value API (doc/key-value.md):
+/* Operations over HTTP, through the nodes' key-value API (doc/reference/key-value.md):
  *
  *   create   POST /api/kv, with an Idempotency-Key that names the row
  *   read     GET /api/kv/ID

@@ -1,4 +1,4 @@
-/* Reading GET /_db/NAME/changes (doc/changes.md) from whichever node answers.
+/* Reading GET /_db/NAME/changes (doc/reference/changes.md) from whichever node answers.
  *
  * When a node fails or falls silent, the next one is asked with the last event's cursor, so the caller
  * sees each event once. Only one event is in memory at a time. */

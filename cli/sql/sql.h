@@ -1,4 +1,4 @@
-/* The parts of `flotilla sql`; doc/prompt.md is its manual. From the user to the node:
+/* The parts of `flotilla sql`; doc/reference/prompt.md is its manual. From the user to the node:
  *
  *   cmd_sql.c     options, and where the input comes from
  *   prompt.c      the prompt, with line.c (the keyboard), history.c, complete.c

@@ -39,7 +39,7 @@ static int bind_text(const struct undo *u, sqlite3_stmt *stmt, int at, const voi
                        : sqlite3_bind_text64(stmt, at, text, n, SQLITE_TRANSIENT, SQLITE_UTF8);
 }
 
-/* {"integer": "…"} and the like (doc/http-sql.md). */
+/* {"integer": "…"} and the like (doc/reference/http-sql.md). */
 static int bind_tagged(const struct undo *u, sqlite3_stmt *stmt, int at, const char *type,
                        const char *text)
 {

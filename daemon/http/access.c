@@ -381,7 +381,7 @@ static const struct refusal
                               "A removed machine can join again only with an empty directory"},
     [ACCESS_ROLE] = {MHD_HTTP_FORBIDDEN, "role_too_low",
                      "that token's role does not allow this request; "
-                     "doc/security.md lists the roles"},
+                     "doc/reference/security.md lists the roles"},
     [ACCESS_LIMITED] = {MHD_HTTP_FORBIDDEN, "token_limited",
                         "that token is limited to some databases, which GET /_db lists, and this request is "
                         "about another one or about the whole node"},

@@ -1,4 +1,4 @@
-/* The role of the caller of a request; doc/security.md has the table.
+/* The role of the caller of a request; doc/reference/security.md has the table.
  *
  * - A page of another site, which a browser shows, has none: its Origin or Sec-Fetch-Site says so,
  *   or the Host, if its name was made to lead here (DNS rebinding). Programs may call the node by

@@ -2,7 +2,7 @@
  *
  * There, a body of unknown length ends when the connection is closed, so a cut would look like its end. Until
  * such a body is complete, its connection therefore ends with a TCP reset, even if the daemon is killed.
- * nginx ignores a reset under TLS, so consumers also check their cursor (doc/changes.md). */
+ * nginx ignores a reset under TLS, so consumers also check their cursor (doc/reference/changes.md). */
 #ifndef FLOTILLA_HTTP_RESET_H
 #define FLOTILLA_HTTP_RESET_H
 

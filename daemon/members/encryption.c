@@ -100,7 +100,7 @@ static int encryption_check(struct node *n)
                  ? "Run 'flotilla join', with --replace if this node has lost its directory; or by hand "
                    "'flotilla cert node', then 'flotilla cert install'"
                  : "Give this node a certificate: 'flotilla cert node', then 'flotilla cert install'",
-             manual_page("security.md"));
+             manual_page("reference/security.md"));
     return FLO_OPENLY;
 }
 
@@ -124,7 +124,7 @@ static void warn_of_strangers(const struct node *n)
                  n->settings.id, n->settings.id, n->settings.dir);
     }
     log_warn("not_encrypted", "reason=\"whoever reaches this node's ports can read and change "
-             "everything\" hint=\"%s; see %s\"", what, manual_page("security.md"));
+             "everything\" hint=\"%s; see %s\"", what, manual_page("reference/security.md"));
 }
 
 /* Follow the node's certificate; one line in the log if strangers can reach it without. */

@@ -35,7 +35,7 @@ static int fail(struct node *n, const char *path, const char *what)
 static int fail_with_manual(struct node *n, const char *what)
 {
     snprintf(n->errmsg, sizeof n->errmsg, "%.200s: %s; if you cannot, keep the directory, "
-             "and read %.150s", n->settings.dir, what, manual_page("troubleshooting.md"));
+             "and read %.150s", n->settings.dir, what, manual_page("guides/troubleshooting.md"));
     return FLO_CORRUPT;
 }
 

@@ -68,7 +68,7 @@ enum standing standing_of(const struct node *n, char *text, size_t size)
                  "the members refuse this directory: the node was removed, or the directory is new "
                  "under an old number (flotilla member replace %u); if most members lost their "
                  "directories, see %s",
-                 n->settings.id, manual_page("troubleshooting.md"));
+                 n->settings.id, manual_page("guides/troubleshooting.md"));
         return STANDING_REFUSED;
     }
     if (n->view.id == 0 && standing_too_old(n) != 0) {

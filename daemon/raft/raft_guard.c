@@ -1,4 +1,4 @@
-/* The guards between Flotilla and libraft 0.22 (doc/libraft.md): set-up, what
+/* The guards between Flotilla and libraft 0.22 (doc/internals/libraft.md): set-up, what
  * comes in, what is proposed. raft_guard_impl.h lists the other parts.
  *
  * How: every function of struct raft_io that matters is replaced by one of

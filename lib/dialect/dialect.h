@@ -1,4 +1,4 @@
-/* Telling damage from the work of another SQLite (doc/sqlite.md).
+/* Telling damage from the work of another SQLite (doc/reference/sqlite.md).
  *
  * SQLite reports both as corruption: a schema with syntax that it lacks, and an index whose entries it would
  * have computed or ordered differently. */

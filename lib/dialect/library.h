@@ -1,4 +1,4 @@
-/* Running with the SQLite and the extensions that a node's settings name (doc/sqlite.md). The choice holds
+/* Running with the SQLite and the extensions that a node's settings name (doc/reference/sqlite.md). The choice holds
  * for the whole process, and the programs that it starts inherit it through the environment. */
 #ifndef FLOTILLA_LIBRARY_H
 #define FLOTILLA_LIBRARY_H

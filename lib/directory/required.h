@@ -1,4 +1,4 @@
-/* The setting with which a program refuses databases that are not replicated (doc/laptop.md). The extension
+/* The setting with which a program refuses databases that are not replicated (doc/guides/laptop.md). The extension
  * obeys it, and so does the supervisor of `flotilla run`. packaging/npm/index.js reads it in the same way. */
 #ifndef FLOTILLA_REQUIRED_H
 #define FLOTILLA_REQUIRED_H

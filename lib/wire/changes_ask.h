@@ -4,7 +4,7 @@
  *
  *   txid, first txid, time, op, the table's name in hexadecimal, rowid, key, before, after [, by [, label]]
  *
- * key, before and after are JSON, as in doc/changes.md. An empty or missing field is NULL. For the op "schema", key is an
+ * key, before and after are JSON, as in doc/reference/changes.md. An empty or missing field is NULL. For the op "schema", key is an
  * object with the event's other members, and before and after are JSON strings. A piece may end
  * anywhere in a line. */
 #ifndef FLOTILLA_CHANGES_ASK_H

@@ -1,6 +1,6 @@
 /* A connection that two who know one key encrypt, by libsodium: a client of a node's directory,
  * inside of somebody else's process, and another node (a guest link, daemon/leader/client_links.h).
- * doc/protocol.md says what that protects against.
+ * doc/internals/protocol.md says what that protects against.
  *
  *   guest                                        node
  *   hello, OFFER: its public key, proof     -->

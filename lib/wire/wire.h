@@ -18,7 +18,7 @@
  * borrowed from the buffer that was decoded; strings are copied.
  *
  * "Since" names the protocol version that introduced a message between nodes, if the previous release lacks it.
- * doc/protocol.md has the connections, their timeouts and their errors.
+ * doc/internals/protocol.md has the connections, their timeouts and their errors.
  *
  * The list of messages is the X-macro table below; the structs, the encoder
  * and the decoder are made from it, so they cannot disagree. */

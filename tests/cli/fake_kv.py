@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Stands in for three nodes that serve the key-value API (doc/operations.md), where
+"""Stands in for three nodes that serve the key-value API (doc/reference/operations.md), where
 only `flotilla … --http` is under test. One process, one store, three ports; it
 prints them when it listens, and ends when its standard input closes.
 

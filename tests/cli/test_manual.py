@@ -7,9 +7,9 @@ import re
 import unittest
 
 SOURCE = pathlib.Path(os.environ.get("TEST_SRCDIR", pathlib.Path(__file__).parents[2])).resolve()
-PAGES = [SOURCE / "README.md", SOURCE / "SECURITY.md", SOURCE / "CHANGELOG.md", SOURCE / "packaging/npm/README.md",
-         *sorted(SOURCE.glob("doc/*.md"))]
-CODE = "archive attack cli core daemon ext history runner trust".split()
+MANUAL = sorted(SOURCE.glob("doc/**/*.md"))
+PAGES = [SOURCE / "README.md", SOURCE / "SECURITY.md", SOURCE / "CHANGELOG.md", SOURCE / "packaging/npm/README.md", *MANUAL]
+CODE = "cli daemon ext lib workers".split()
 
 
 # ---- Helpers ------------------------------------------------------------------
@@ -36,9 +36,9 @@ def anchors(page):
 def installed():
     """{place below docdir: source file}"""
     makefile = (SOURCE / "doc/local.mk").read_text().replace("\\\n", " ")
-    return {folder + posixpath.basename(name): SOURCE / name
-            for variable, folder in (("dist_doc_DATA", ""), ("dist_images_DATA", "images/"))
-            for name in re.search(rf"^{variable} =(.*)$", makefile, re.M)[1].split()}
+    return {posixpath.relpath(f"{folder}/{posixpath.basename(name)}", "doc" if folder == "doc" else "."): SOURCE / name
+            for folder in ("doc", "guides", "reference", "internals", "images")
+            for name in re.search(rf"^dist_{folder}_DATA =(.*)$", makefile, re.M)[1].split()}
 
 
 # ---- Tests --------------------------------------------------------------------
@@ -58,17 +58,20 @@ class Manual(unittest.TestCase):
         self.assertEqual(broken, [])
 
     def test_pages_that_the_code_and_the_man_pages_name_exist(self):
-        """A bare name is a page of the manual; a path is relative to the source tree."""
+        """A bare name is a page in any folder of the manual."""
         files = [file for folder in CODE for file in SOURCE.glob(f"{folder}/**/*.[ch]")]
         files += SOURCE.glob("doc/*.[18]")
         named = [(file, name) for file in files
                  for name in re.findall(r"\w[\w/-]*\.md\b", file.read_text())]
         self.assertTrue(named)
         self.assertEqual([f"{file.relative_to(SOURCE)}: {name}" for file, name in named
-                          if not (SOURCE / ("" if "/" in name else "doc") / name).exists()], [])
+                          if not (SOURCE / name).exists() and not any(page.match(name) for page in MANUAL)], [])
+
+    def test_it_has_at_most_40000_words(self):
+        self.assertLessEqual(sum(len(page.read_text().split()) for page in MANUAL), 40000)
 
     def test_every_page_is_installed(self):
-        self.assertEqual({SOURCE / "CHANGELOG.md", *SOURCE.glob("doc/*.md")} - set(installed().values()), set())
+        self.assertEqual({SOURCE / "CHANGELOG.md", *MANUAL} - set(installed().values()), set())
 
     def test_installed_pages_link_only_to_installed_files(self):
         """A package has no ../README.md or ../tests beside its manual. doc/local.mk takes doc/ out of the

@@ -1,4 +1,4 @@
-// Prisma, with @prisma/adapter-libsql as it comes and with the subclass of doc/clients.md.
+// Prisma, with @prisma/adapter-libsql as it comes and with the subclass of doc/guides/clients.md.
 // The test takes adapter.mjs from that page, and runs `prisma generate`.
 import fs from "node:fs";
 import { createClient } from "@libsql/client";

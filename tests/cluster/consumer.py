@@ -1,4 +1,4 @@
-"""A consumer of the stream of changes that knows only what doc/changes.md says."""
+"""A consumer of the stream of changes that knows only what doc/reference/changes.md says."""
 import contextlib
 import http.client
 import json

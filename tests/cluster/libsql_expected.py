@@ -99,7 +99,7 @@ SERVERLESS = {
     "compat": "jam",
 }
 
-# With the adapter of doc/clients.md. The stock adapter recognises none of them, on either server:
+# With the adapter of doc/guides/clients.md. The stock adapter recognises none of them, on either server:
 # it goes by a number that @libsql/client leaves out over HTTP.
 PRISMA_ERRORS = {
     "unique": ["P2002", "UniqueConstraintViolation", "email"],

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """By default, an explicit transaction begins behind pending ones, and every answer is true of what is committed
-(doc/sql.md)."""
+(doc/reference/sql.md)."""
 import contextlib
 import signal
 import sqlite3

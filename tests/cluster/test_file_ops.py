@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """Under `flotilla run`, a program's own delete, rename and truncate apply to the cluster, or fail
-with a reason (doc/files.md). test_file_ops_random.py has the sequences."""
+with a reason (doc/reference/files.md). test_file_ops_random.py has the sequences."""
 import contextlib
 import errno
 import fcntl

@@ -3,7 +3,7 @@
 
 The rule: each step does what it does in the plain directory, or it fails with a reason. So a step
 that Flotilla refuses is left out in the plain directory, and must have changed nothing. Only the
-refusals of doc/files.md count. At the end, every node has the plain directory's databases, and SQLite
+refusals of doc/reference/files.md count. At the end, every node has the plain directory's databases, and SQLite
 finds them sound.
 
 With `.load` alone, the node cannot see the operations, and what is deleted or replaced comes back. So

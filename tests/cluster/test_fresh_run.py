@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Under `flotilla run`, in both ways, a read sees every COMMIT that has returned (doc/programs.md)."""
+"""Under `flotilla run`, in both ways, a read sees every COMMIT that has returned (doc/reference/programs.md)."""
 import os
 import shutil
 import signal

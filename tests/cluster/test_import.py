@@ -360,7 +360,7 @@ class TestImportInTheMiddle(ImportTest):
 class TestRestore(ImportTest):
 
     def test_a_new_cluster_from_one_file(self):
-        """The procedure in doc/operations.md."""
+        """The procedure in doc/reference/operations.md."""
         self.fill(mb=4).sql("CREATE INDEX i ON big(v)")
         path = self.file("copy")
         self.cli("backup", self.database, path)

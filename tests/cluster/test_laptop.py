@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The same code on a plain database, beside a throw-away node, and in production (doc/laptop.md)."""
+"""The same code on a plain database, beside a throw-away node, and in production (doc/guides/laptop.md)."""
 import contextlib
 import json
 import os

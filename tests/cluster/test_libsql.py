@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """libSQL's clients as npm has them: the scenarios of ../clients/ against Flotilla and against
-libSQL's own server, sqld; a shop whose leader is killed; the examples of doc/clients.md.
+libSQL's own server, sqld; a shop whose leader is killed; the examples of doc/guides/clients.md.
 TEST_CLIENT_MODULES names the node_modules with the clients and sqld."""
 import collections
 import functools
@@ -23,7 +23,7 @@ from ports import free_base_port
 
 MODULES = pathlib.Path(os.environ.get("TEST_CLIENT_MODULES", "/nonexistent")).absolute()
 SQLD = next(MODULES.glob("@sqld/linux-*/sqld"), None)
-MANUAL = (harness.SOURCE / "doc/clients.md").read_text()
+MANUAL = (harness.SOURCE / "doc/guides/clients.md").read_text()
 MANUAL_URL = "http://127.0.0.1:7401/_libsql/app/fresh/db"
 LIMIT_S = 90 * SLOWNESS
 # The programs end too soon for V8's optimizing compilers to pay off.
@@ -263,7 +263,7 @@ class TestLibsql(harness.ClusterTest):
     def configure_kit(self, url, dialect="sqlite"):
         config, = printed("ts")
         (project() / "drizzle.config.ts").write_text(
-            config.replace(MANUAL_URL.replace("/local/", "/migration/"), url).replace('"sqlite"', f'"{dialect}"'))
+            config.replace(MANUAL_URL.replace("/fresh/", "/migration/"), url).replace('"sqlite"', f'"{dialect}"'))
         shutil.rmtree(project() / "migrations", ignore_errors=True)
 
     def run_kit(self, default, *commands):

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """With flotilla_pipeline, explicit transactions and RETURNING follow each other before a majority
-has the last one (doc/sql.md). No COMMIT succeeds that rests on a lost one."""
+has the last one (doc/reference/sql.md). No COMMIT succeeds that rests on a lost one."""
 import json
 import signal
 import time

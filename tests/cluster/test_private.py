@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""What rests on SQLite's private memory (doc/sqlite.md) holds, whether or not its offsets are proved.
+"""What rests on SQLite's private memory (doc/reference/sqlite.md) holds, whether or not its offsets are proved.
 
 TEST_SQLITES names folders with another libsqlite3.so.0, separated by colons. All tests then run with each.
 """

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """Whether a singleton serves: `run --check`, programs that keep ending, `program stop` and `start`, and
-`member remove` (doc/programs.md)."""
+`member remove` (doc/reference/programs.md)."""
 import json
 import os
 import signal

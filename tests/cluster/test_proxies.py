@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""nginx and HAProxy with the settings of doc/clients.md, in front of nodes that restart."""
+"""nginx and HAProxy with the settings of doc/guides/clients.md, in front of nodes that restart."""
 import collections
 import concurrent.futures
 import contextlib
@@ -24,7 +24,7 @@ import suite
 from harness import SLOWNESS, figure, wait_for
 from ports import free_base_port
 
-MANUAL = (harness.SOURCE / "doc/clients.md").read_text()
+MANUAL = (harness.SOURCE / "doc/guides/clients.md").read_text()
 PROGRAMS = {name: shutil.which(name, path=os.environ["PATH"] + ":/usr/sbin") for name in ("nginx", "haproxy")}
 RESTARTS = 9
 WRITERS = 2

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """`flotilla run`: a program that knows nothing of the cluster gets all that the extension gives
-(doc/programs.md)."""
+(doc/reference/programs.md)."""
 import errno
 import os
 import pathlib

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""BEGIN IMMEDIATE, copy the file, COMMIT: under `flotilla run` the copy has every commit, or fails (doc/files.md)."""
+"""BEGIN IMMEDIATE, copy the file, COMMIT: under `flotilla run` the copy has every commit, or fails (doc/reference/files.md)."""
 import contextlib
 import itertools
 import os

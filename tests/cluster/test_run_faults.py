@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """`flotilla run` when nodes are cut off, hang or die: a COMMIT that may have succeeded is never
-reported as failed, and with --where-leads a program never runs twice (doc/programs.md)."""
+reported as failed, and with --where-leads a program never runs twice (doc/reference/programs.md)."""
 import ctypes
 import os
 import pathlib

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """`flotilla run --singleton`: when the program stays, when it moves, and that it never writes from two
-nodes (doc/programs.md). test_program_status.py has what administrators see."""
+nodes (doc/reference/programs.md). test_program_status.py has what administrators see."""
 import errno
 import itertools
 import os

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """What a singleton is started with: its user, its stdin, the place of its databases, and its start-up
-files (doc/programs.md)."""
+files (doc/reference/programs.md)."""
 import errno
 import os
 import pathlib
@@ -167,7 +167,7 @@ class TestRecipes(SetupTest):
         return self.finish(self.cli, *shlex.split(command), cwd=folder).stdout
 
     def test_start_up_files_reach_another_node(self):
-        section = (harness.SOURCE / "doc/programs.md").read_text().split("### Small start-up files")[1]
+        section = (harness.SOURCE / "doc/reference/programs.md").read_text().split("### Small start-up files")[1]
         store, start = section.split("```")[1].split("$ flotilla")[1:]
         here, there = self.cluster.base / "here", self.cluster.base / "there"
         (here / "config").mkdir(parents=True)

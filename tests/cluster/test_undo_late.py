@@ -11,7 +11,7 @@ from consumer import series
 from suite import SEED
 from test_undo import NOTES, UndoTest, index_triggers
 
-MANUAL = (harness.SOURCE / "doc/backup.md").read_text()
+MANUAL = (harness.SOURCE / "doc/reference/backup.md").read_text()
 USERS = ["CREATE TABLE user(id INTEGER PRIMARY KEY, email UNIQUE, login)",
          "INSERT INTO user VALUES (1, 'a', 0), (2, 'b', 0), (3, 'c', 0)"]
 ACCOUNTS = ["CREATE TABLE account(id INTEGER PRIMARY KEY, name)",

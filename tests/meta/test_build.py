@@ -40,7 +40,7 @@ class TestQuickstart(unittest.TestCase):
         done = subprocess.run([self.top / "quickstart"], text=True, capture_output=True, timeout=300,
                               env={"PATH": str(self.top / "bin"), "PKG_CONFIG_LIBDIR": str(self.top)})
         self.assertNotEqual(done.returncode, 0)
-        self.assertIn("doc/install.md", done.stderr)
+        self.assertIn("doc/guides/install.md", done.stderr)
         return done.stderr
 
     def test_without_apt_it_names_all_missing_programs(self):

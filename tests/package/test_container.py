@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The Dockerfile, doc/kubernetes.yaml and the commands of doc/containers.md, without Docker or
+"""The Dockerfile, doc/kubernetes.yaml and the commands of doc/guides/containers.md, without Docker or
 Kubernetes. image.py, pods.py and pod_network.py say what stands in for them.
 
 The images are of this machine's Debian release, or of the one in TEST_DEBIAN.
@@ -30,7 +30,7 @@ from machine import NoMachine, codename, look_for_what_it_takes
 from pod_network import DOMAIN, Network, address_of
 
 ROOTS = BUILD / "container-roots"
-PAGE = (SOURCE / "doc/containers.md").read_text()
+PAGE = (SOURCE / "doc/guides/containers.md").read_text()
 DATA = "/var/lib/flotilla"
 OPERATOR = 1234  # who makes the certificates
 PATIENCE = 120

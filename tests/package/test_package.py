@@ -25,8 +25,8 @@ from harness import BUILD, PRELOAD, main, wait_for
 from machine import Machine, NoMachine, look_for_what_it_takes, make_root
 from ports import free_base_port
 
-MANUAL = pathlib.Path(__file__).parents[2] / "doc/operations.md"
-VERSION = json.loads((MANUAL.parents[1] / "package.json").read_text())["version"]
+MANUAL = pathlib.Path(__file__).parents[2] / "doc/reference/operations.md"
+VERSION = json.loads((MANUAL.parents[2] / "package.json").read_text())["version"]
 DATA = "/var/lib/flotilla"
 DATABASE = f"{DATA}/app.db"
 APPLICATION = pathlib.Path(__file__).with_name("application.py").read_text()
@@ -38,7 +38,7 @@ sqlite3 {DATA}/server.db "CREATE TABLE IF NOT EXISTS started AS SELECT 1" && exe
 
 def printed(words):
     """The one command of the manual's install steps that has these words."""
-    steps = (MANUAL.with_name("install.md").read_text().partition("\n## From source")[0] +
+    steps = ((MANUAL.parents[1] / "guides/install.md").read_text().partition("\n## From source")[0] +
              MANUAL.read_text().partition("\n## Install\n")[2].partition("\n## ")[0])
     command, = (line for line in re.findall(r"^ *[$#] (.*)", steps, re.M) if words in line)
     return command
@@ -156,7 +156,7 @@ class TestPackages(unittest.TestCase):
         self.assertEqual(machine.run("stat", "-c", "%a %U %G", DATA), "2750 flotilla flotilla\n")
         machine.run("ls", "/usr/share/man/man1/flotilla.1.gz", "/usr/share/man/man8/flotillad.8.gz",
                     "/usr/share/bash-completion/completions/flotilla", "/usr/share/doc/flotilla/CHANGELOG.md",
-                    "/usr/share/doc/flotilla/operations.md", "/usr/share/doc/flotilla/libraft/copyright",
+                    "/usr/share/doc/flotilla/reference/operations.md", "/usr/share/doc/flotilla/libraft/copyright",
                     "/usr/share/doc/libsqlite3-mod-flotilla/libsodium/copyright")
         version, sources = machine.run("dpkg-query", "-W", "-f", "${Version} ${Built-Using}",
                                        "flotilla").split(" ", 1)
@@ -182,10 +182,10 @@ class TestPackages(unittest.TestCase):
 
     def pages_have_their_links(self, machine):
         folder = machine.path("/usr/share/doc/flotilla")
-        links = {link for page in folder.glob("*.md")
+        links = {(page.parent / link).resolve() for page in folder.glob("**/*.md")
                  for link in re.findall(r"\]\(([^)#:]+)[)#]", page.read_text())}
-        self.assertIn("glossary.md", links)
-        self.assertEqual([link for link in links if not (folder / link).exists()], [])
+        self.assertIn("glossary.md", {link.name for link in links})
+        self.assertEqual([link for link in links if not link.exists()], [])
 
     def start_cluster(self):
         for machine in self.machines:

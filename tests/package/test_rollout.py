@@ -18,7 +18,7 @@ MANIFEST = re.sub(r"minReadySeconds: \d+", f"minReadySeconds: {MIN_READY_S}",
                   (SOURCE / "doc/kubernetes.yaml").read_text())
 # Release ffbe68a left the strategy to Kubernetes.
 RELEASED = re.sub(r"(?m)^  updateStrategy:.*\n", "", MANIFEST)
-PAGES = "".join((SOURCE / page).read_text() for page in ("doc/containers.md", "doc/upgrading.md", "CHANGELOG.md"))
+PAGES = "".join((SOURCE / page).read_text() for page in ("doc/guides/containers.md", "doc/guides/upgrading.md", "CHANGELOG.md"))
 
 
 class TestRollout(unittest.TestCase):

@@ -1,4 +1,4 @@
-"""Complete applications: how each is pointed at a node's directory, as in doc/programs.md, and how
+"""Complete applications: how each is pointed at a node's directory, as in doc/reference/programs.md, and how
 it stores and lists something through its own HTTP interface."""
 import json
 import os
@@ -12,7 +12,7 @@ import harness
 from harness import wait_for
 
 EMAIL, PASSWORD, SECRET = "admin@example.com", "Passw0rd-for-tests", "the same on every node"
-MANUAL = (harness.SOURCE / "doc/programs.md").read_text()
+MANUAL = (harness.SOURCE / "doc/reference/programs.md").read_text()
 
 
 class Application:

@@ -1,4 +1,4 @@
-# The examples of doc/frameworks.md, ONLY="django go" or all: see README.md.
+# The examples of doc/guides/frameworks.md, ONLY="django go" or all: see README.md.
 
 check-recipes: all
 	$(srcdir)/tests/recipes/fetch recipes-build

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The examples of doc/frameworks.md as printed, each in its framework; see README.md.
+"""The examples of doc/guides/frameworks.md as printed, each in its framework; see README.md.
 
     run.py BUILT [NAME…]
 
@@ -22,7 +22,7 @@ import harness  # noqa: E402
 
 ROOT = pathlib.Path(sys.argv[1]).resolve() / "root"
 TOOLS = os.environ.get("TOOLS", "")
-PAGE = (harness.SOURCE / "doc/frameworks.md").read_text()
+PAGE = (harness.SOURCE / "doc/guides/frameworks.md").read_text()
 NOBODY = 65534
 WORKERS = 4  # of each application
 TIMES = 50

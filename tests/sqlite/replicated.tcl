@@ -261,7 +261,7 @@ proc suite_wrap_testvfs {} {
   proc testvfs {name args} { uplevel 1 [list suite_testvfs $name {*}$args -fullshm 1] }
 }
 
-# A COMMIT that ran out of memory may have succeeded, and doc/sql.md says to ask.
+# A COMMIT that ran out of memory may have succeeded, and doc/reference/sql.md says to ask.
 # do_write_test looks at its table instead, so that must have the transaction by then.
 proc suite_settle {call args} {
   if {[lindex $call 1] == -1 && [info level] > 1 && [lindex [info level -1] 0] eq "do_write_test"} {

@@ -153,7 +153,7 @@ static void test_no_snapshot_within_a_transaction(void **state)
 }
 
 /* libraft ignores a finished write whose entries were compacted meanwhile, so a leader with a slow
- * disk could stay behind for good (G14 in doc/libraft.md). */
+ * disk could stay behind for good (G14 in doc/internals/libraft.md). */
 static void test_no_snapshot_of_what_is_not_stored(void **state)
 {
     struct fixture *f = *state;

@@ -1,4 +1,4 @@
-/* The events of doc/changes.md, and the lines of lib/wire/changes_ask.h, from what the differ reports.
+/* The events of doc/reference/changes.md, and the lines of lib/wire/changes_ask.h, from what the differ reports.
  *
  * Members continue each other's streams in the middle of an event. So a release that writes other bytes
  * has to use new numbers for its forms, or mark the places that differ, as REVISED does. */

@@ -7,7 +7,7 @@
  *   - SQLite says BUSY: until the deadline
  *   - it needs a slot of another class, because it writes or leaves a stream open: the daemon
  *     gives it one
- *   - its first write transaction was pipelined (doc/sql.md) and did not commit. Such a transaction
+ *   - its first write transaction was pipelined (doc/reference/sql.md) and did not commit. Such a transaction
  *     is committed together with others, which is several times faster, but what it has read counts
  *     only if its COMMIT succeeds. The second attempt has the lock alone.
  *

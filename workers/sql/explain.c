@@ -245,7 +245,7 @@ json_t *sql_parse(struct sql_slot *k, size_t flags)
                    error.column, error.text);
     } else if (!json_is_object(v)) {
         sql_refuse(k, 400, "bad_request", "body", "it must be a JSON object: %s",
-                   r->op == SQL_QUERY ? "{\"sql\": \"SELECT …\"}" : "see doc/http-sql.md");
+                   r->op == SQL_QUERY ? "{\"sql\": \"SELECT …\"}" : "see doc/reference/http-sql.md");
     } else if (baton == NULL || json_is_null(baton)
                    ? r->baton[0] != '\0'
                    : !json_is_string(baton) || strcmp(json_string_value(baton), r->baton) != 0) {

@@ -1,4 +1,4 @@
-/* What a PRAGMA does, as far as the guard needs to know. doc/http-sql.md lists them for users. */
+/* What a PRAGMA does, as far as the guard needs to know. doc/reference/http-sql.md lists them for users. */
 #ifndef FLOTILLA_SQL_PRAGMAS_H
 #define FLOTILLA_SQL_PRAGMAS_H
 

@@ -1,4 +1,4 @@
-/* POST /_db/NAME/sql, in the worker process: JSON in, statements, JSON out. doc/http-sql.md shows
+/* POST /_db/NAME/sql, in the worker process: JSON in, statements, JSON out. doc/reference/http-sql.md shows
  * both.
  *
  * Without a member "baton" all statements are one transaction: all of it is done, or nothing. With

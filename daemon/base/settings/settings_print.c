@@ -33,7 +33,7 @@ void settings_print_help(void)
            "--print-config");
     printf("  %-22s for a cluster that lost its majority for good: show|TOKEN, "
            "see\n  %-22s %s\n",
-           "--recover WHAT", "", manual_page("troubleshooting.md"));
+           "--recover WHAT", "", manual_page("guides/troubleshooting.md"));
     printf("  %-22s\n  %-22s\n", "--version", "--help");
 }
 

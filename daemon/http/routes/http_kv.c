@@ -1,4 +1,4 @@
-/* /api/kv and /api/kv/ID: from HTTP to a sql_job, and back. doc/key-value.md
+/* /api/kv and /api/kv/ID: from HTTP to a sql_job, and back. doc/reference/key-value.md
  * says what each request answers.
  *
  *   - the head makes a job, pieces of the body fill it (http.c)

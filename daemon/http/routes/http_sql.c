@@ -1,5 +1,5 @@
 /* SQL for one database: POST /_db/NAME/sql, and libSQL's routes beside it. From HTTP to a sql_job, and
- * back, as http_kv.c does it for the key-value API; doc/http-sql.md shows bodies and answers.
+ * back, as http_kv.c does it for the key-value API; doc/reference/http-sql.md shows bodies and answers.
  *
  * Each role has a service of its own, and the limits below. */
 #include <assert.h>

@@ -1,4 +1,4 @@
-"""The results as Markdown, for doc/performance.md."""
+"""The results as Markdown, for doc/reference/performance.md."""
 from typing import Any
 
 import figures
