@@ -80,6 +80,6 @@ endif
 
 EXTRA_DIST += tests/bench/README.md tests/bench/encryption tests/bench/history tests/bench/http tests/bench/many tests/bench/programs \
     tests/bench/neighbours tests/bench/requests tests/bench/restore tests/bench/run tests/bench/waits tests/bench/zero-downtime tests/bench/peers/run \
-    tests/bench/changes tests/bench/network tests/bench/workloads/schema.py tests/bench/workloads/workloads.py \
+    tests/bench/capacity tests/bench/changes tests/bench/network tests/bench/workloads/schema.py tests/bench/workloads/workloads.py \
     tests/bench/width/cases.py tests/bench/width/clients.py tests/bench/width/run tests/bench/width/stage.py \
     $(BENCH_PEERS) $(BENCH_LARGE)

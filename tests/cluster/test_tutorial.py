@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""doc/tutorial.md, typed into one shell as printed, in a network namespace so that its ports are free.
+"""doc/tutorial.md and the README, typed into one shell as printed, in a network namespace so that their ports are free.
 
 Each command must print what the page shows. There "…" stands for any text or, alone, for any lines, and a
 positive number in JSON for any other. ./quickstart finds the programs built already, and installs nothing."""
@@ -15,15 +15,20 @@ import harness
 import suite
 
 PAGE = (harness.SOURCE / "doc/tutorial.md").read_text()
+README = (harness.SOURCE / "README.md").read_text()
 # A person types slowly enough for a replica to catch up. The test repeats these commands instead.
 ONLY_LOOKS = re.compile(r"look$|sqlite3 -readonly |cli/flotilla (status|history)")
 EXIT_CODES = {"cli/flotilla status": 1}  # a node is missing
 END = "-- exit code "
 
 
-def steps():
+def blocks(page):
+    """(language, text)"""
+    return re.findall(r"^```(\w*)\n(.*?)^```", page, re.M | re.S)
+
+
+def steps(text):
     """(command, its input, the lines that it prints)"""
-    text = "".join(re.findall(r"^```\n(.*?)^```", PAGE, re.M | re.S))
     for step in re.split(r"^\$ ", text, flags=re.M)[1:]:
         command, rest = re.fullmatch(r"(.*\n(?: {4}.*\n)*)((?s:.*))", step).groups()
         typed = "".join(re.findall(r"^sqlite> (.*\n)", rest, re.M))
@@ -85,11 +90,42 @@ class TestTutorial(unittest.TestCase):
 
     @suite.alone
     def test_every_command_prints_what_the_page_shows(self):
-        found = list(steps())
+        found = list(steps("".join(text for _, text in blocks(PAGE))))
         self.assertEqual(len(found), PAGE.count("\n$ "))
         for step in found:
             print("$", step[0], flush=True)
             self.follow(*step)
+
+    def succeed(self, command, typed=""):
+        output, code = self.type_in(command, typed)
+        self.assertEqual(code, 0, f"{command}:\n{output}")
+        return output
+
+    def set_up_machines(self, text):
+        """Without root and systemd, each machine is a directory and an address of its own."""
+        invitation = ""
+        for n, (machine, command) in enumerate(re.findall(r"^(\w+)# +(.*?)(?: +#.*)?$", text, re.M), 1):
+            subprocess.run(["ip", "address", "add", f"10.0.0.{n}", "dev", "lo"], check=True)
+            self.addCleanup(self.succeed, f"cli/flotilla cluster stop --dir {machine}")
+            command = command.replace("flo1_…", invitation).replace("flotilla ", "cli/flotilla ")
+            output = self.succeed(f"{command} --dir {machine}" + f" --address 10.0.0.{n}" * (n > 1))
+            invitation = invitation or re.search(r"flo1_\S+", output)[0]
+        self.assertIn("3 voting nodes", output)
+
+    def test_every_command_of_the_readme_works(self):
+        """test_npm.py runs the example for Node, and ./check is what runs this."""
+        self.addCleanup(self.succeed, "./quickstart --stop")
+        for language, text in blocks(README):
+            if language == "python":
+                self.succeed(harness.PYTHON, text)
+            elif text.startswith("first#"):
+                self.set_up_machines(text)
+            elif language != "js":
+                self.assertTrue(text.startswith("$ "), text)
+                for command, typed, _ in steps(text):
+                    if not command.startswith("./check "):
+                        self.succeed(command, typed)
+        self.assertEqual(self.succeed("cli/flotilla sql app -o list 'SELECT group_concat(text) FROM note'"), "unchanged\n")
 
 
 def main():
