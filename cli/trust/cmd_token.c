@@ -8,6 +8,7 @@
 #include "cli/base/authority.h"
 #include "cli/base/cli.h"
 #include "cli/base/layout.h"
+#include "cli/base/own_node.h"
 #include "cli/trust/record.h"
 #include "cli/trust/revoke.h"
 #include "lib/base/dirfile.h"
@@ -254,5 +255,16 @@ int cmd_token(int argc, char **argv)
         complain("token: %s is reserved for this command; choose another", a.words[1]);
         return CLI_USAGE;
     }
-    return revokes ? revoke_name(&a) : make(&a, (enum role)role, has_history);
+    struct targets configured = {};
+
+    rc = CLI_OK;
+    if (a.dir == nullptr && a.authority == nullptr && a.nodes == nullptr && own_node_config() != nullptr) {
+        rc = own_node_configured(&configured, own_node_config(), &configured.home);
+        a.dir = configured.home;
+    }
+    if (rc == CLI_OK) {
+        rc = revokes ? revoke_name(&a) : make(&a, (enum role)role, has_history);
+    }
+    targets_close(&configured);
+    return rc;
 }
