@@ -18,6 +18,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -312,6 +313,15 @@ static int64_t share_of(int64_t deadline, const struct addrinfo *a)
     return now + (deadline - now) / n;
 }
 
+/* A distant machine looks dead at first. The wait grows only slowly, so that a dead one does not delay an election's winner. */
+static int64_t dial_deadline(const struct leader_link *g, int64_t deadline)
+{
+    int64_t now = uptime_ms();
+    int64_t patient = now + MIN((now - g->searching_since) / 2, GUEST_DIAL_MS);
+
+    return g->elsewhere ? deadline : MAX(deadline, patient);
+}
+
 /* Open the connection to a member. */
 static int open_link(struct leader_link *g, struct link_member *m, int64_t deadline)
 {
@@ -405,7 +415,7 @@ static int reach(struct leader_link *g, struct link_member *m, bool encrypts, in
     struct secure *secure = encrypts ? malloc(sizeof *secure) : NULL;
     int rc = encrypts && (secure == NULL || sodium_init() < 0)
                  ? leader_link_fail(g, FLO_NOMEM, flo_strerror(FLO_NOMEM), "")
-                 : open_link(g, m, *deadline);
+                 : open_link(g, m, dial_deadline(g, *deadline));
 
     if (rc == FLO_OK) {
         double trip_ms = frames_round_trip_ms(g->frames.fd);

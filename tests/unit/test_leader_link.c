@@ -639,6 +639,33 @@ static void a_hanging_node_in_time(void **state)
     write_peers(false);
 }
 
+/* A listener whose queue is full stands for a distant machine: no answer comes to a connection's first packet. */
+static void waits_longer_for_a_distant_node_in_time(void **state)
+{
+    struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    unsigned port;
+    int listener = listen_somewhere(&port), first = socket(AF_INET, SOCK_STREAM, 0);
+    char peers[128];
+
+    (void)state;
+    at.sin_port = htons((uint16_t)port);
+    assert_int_equal(listen(listener, 0), 0);
+    assert_int_equal(connect(first, (struct sockaddr *)&at, sizeof at), 0);
+    snprintf(peers, sizeof peers, "2 %016x 3 0 127.0.0.1:%u\n", (unsigned)IDENTITY, port);
+    assert_int_equal(dirfile_write(dir, PEERS_FILE, peers), FLO_OK);
+    g.connect_ms = GUEST_CONNECT_MS;
+    for (int searched = 0; searched <= 4000; searched += 4000) {
+        int64_t started = uptime_ms(), expected = searched == 0 ? GUEST_CONNECT_MS : GUEST_DIAL_MS;
+
+        g.searching_since = started - searched;
+        assert_int_equal(connect_now(), FLO_NOLEADER);
+        assert_in_range(uptime_ms() - started, expected, expected + 290);
+    }
+    close(first);
+    close(listener);
+    write_peers(false);
+}
+
 /* What is no answer to a lock closes the link, and no grant comes of it. */
 static void lies_about_the_lock(void **state)
 {
@@ -958,6 +985,7 @@ int main(void)
         TEST(waits_for_a_leader_in_time),
         TEST(goes_where_it_is_sent),
         TEST(a_hanging_node_in_time),
+        TEST(waits_longer_for_a_distant_node_in_time),
         TEST(believes_what_it_is_told),
         TEST(lies_about_the_lock),
         TEST(lock_and_entries),
