@@ -41,6 +41,9 @@ bool voters_without_room(const struct node *n);
     "no majority, because too many nodes accept no more log entries: free some space there, or " \
     "end the clients that are stuck"
 
+/* Does another voter take no entries because its disk is full? */
+bool voters_lack_disk(const struct node *n);
+
 /* The format in which entries are written: the newest that all of raft's configuration reads, as
  * far as this node has heard, now or before. What is in the log was read by all. */
 uint32_t voters_format(const struct node *n);
