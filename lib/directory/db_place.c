@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "lib/base/db_name.h"
@@ -70,16 +71,24 @@ static char *next_folder(char *at)
     return at;
 }
 
+#define KEY_MARK "user.flotilla.key"
+
+void db_key_mark(int fd)
+{
+    (void)fsetxattr(fd, KEY_MARK, "", 0, 0);
+}
+
 enum maker { BY_NOBODY, BY_NODE, BY_USER };
 
-/* A power loss can leave zeros in a file that the node has just made. */
+/* A power loss can leave zeros in a file that the node has just made. The node's key says nothing about the other files. */
 static enum maker maker_of(const char *path, const char *suffix)
 {
     static const char zeros[6];
     char name[DB_PATH_BYTES + 8], head[sizeof zeros] = {0};
 
     snprintf(name, sizeof name, "%s%s", path, suffix);
-    if (read_start(name, O_NONBLOCK, head, sizeof head) <= 0 || memcmp(head, zeros, sizeof head) == 0) {
+    if (read_start(name, O_NONBLOCK, head, sizeof head) <= 0 || memcmp(head, zeros, sizeof head) == 0 ||
+        lgetxattr(name, KEY_MARK, nullptr, 0) == 0) {
         return BY_NOBODY;
     }
     return memcmp(head, "FLOPOS", sizeof head) == 0 || memcmp(head, "FLOFEN", sizeof head) == 0

@@ -29,6 +29,10 @@ bool db_has_position_file(const char *dir, const char *name);
 #define DB_KEY_BYTES 65
 bool db_key_is_foreign(const char *key_path);
 
+/* Marks a key as the node's, for db_namesake. Without extended attributes, a key whose database has lost its other files
+ * is set aside like a user's file. */
+void db_key_mark(int fd);
+
 /* Make the folders that the database's file lies in, durably. No link is followed. False, with
  * errno: ENOTDIR if something else has a folder's name. */
 bool db_make_folders(const char *dir, const char *name);

@@ -192,6 +192,7 @@ static int replace(const char *dir, const char *path, const char *text, struct p
     if (fd < 0) {
         return FLO_IO;
     }
+    db_key_mark(fd);
     ok = set_owner(fd, dir, p.group) && fstat(fd, &st) == 0;
     p.group = st.st_gid;
     ok = ok && perms_write(beside, &p) &&

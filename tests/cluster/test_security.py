@@ -611,6 +611,19 @@ class TestUsers(SecureTest):
         wait_for("it to be forgotten", lambda: self.cluster.cli("program", "forget", "members", "--dir",
                                                                 self.cluster.leader().dir).returncode == 0)
 
+    def test_a_key_that_outlives_its_databases_files_is_not_set_aside(self):
+        node = self.cluster[2]
+        self.assertEqual(self.cluster.cli("create", "empty", "--dir", node.dir).returncode, 0)
+        wait_for("its key", (node.dir / "empty.db-key").exists)
+        node.kill()
+        for file in node.dir.glob("empty.db*"):
+            if file.name != "empty.db-key":
+                file.unlink()
+        self.revive()
+        wait_for("it to be back", (node.dir / "empty.db-pos").exists)
+        self.assertEqual(list(node.dir.glob("*.kept-*")), [])
+        self.assertEqual(self.cluster.cli("drop", "empty", "--yes", "--dir", node.dir).returncode, 0)
+
     def allowed(self, method, path, sql=None):
         """The users whom HTTP does not refuse."""
         def status(who):
@@ -827,6 +840,7 @@ class TestUsers(SecureTest):
 
 class TestUsersWithoutCertificates(TestUsers):
     certificates = False
+    test_a_key_that_outlives_its_databases_files_is_not_set_aside = None  # there are no keys
 
     def test_an_old_installation_keeps_members_of_other_users(self):
         """Such as a tunnel. They must know the identity that they claim."""
