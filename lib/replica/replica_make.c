@@ -210,8 +210,13 @@ static int unlink_all(struct replica *r)
 int replica_remake(struct replica *r, uint32_t page_size)
 {
     bool is_ours = replica_has_file(r->impl, REPLICA_DB);
-    int rc = is_ours ? replica_keep_foreign(r) : replica_keep_impostor(r, r->kept, sizeof r->kept);
+    int rc;
 
+    /* It could be neither emptied nor deleted, and each attempt would keep another copy. */
+    if (access(r->impl->path, W_OK) != 0 && errno == EPERM) {
+        return replica_error(r, FLO_IO, "%s: is immutable: run chattr -i on it", r->impl->path);
+    }
+    rc = is_ours ? replica_keep_foreign(r) : replica_keep_impostor(r, r->kept, sizeof r->kept);
     if (rc != FLO_OK) {
         return rc;
     }

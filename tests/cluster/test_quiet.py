@@ -62,9 +62,12 @@ class TestQuiet(harness.ClusterTest):
         node.start(wait=False)
         wait_for("an attempt", lambda: "event=resync_failed" in node.log())
         self.assert_quiet(3)
+        wait_for("further attempts", lambda: "failures=4" in node.log(), 30)
         subprocess.run(["chattr", "-i", str(path)], check=True)
         node.kill(signal.SIGTERM)  # or wait a minute at most
         node.start()
+        wait_for("the repair", lambda: not path.read_bytes().startswith(b"x"))
+        self.assertEqual(len(list(node.dir.glob(f"{path.name}.kept-*Z"))), 1)
         self.cluster.assert_same_bytes(self, self.database)
 
 
