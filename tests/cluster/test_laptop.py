@@ -286,6 +286,10 @@ class TestThrowAway(unittest.TestCase):
         for process in [self.start("sh", "-c", USER, harness.CLI, harness.PYTHON) for _ in range(4)]:
             self.assertEqual((process.communicate(timeout=LIMIT_S)[0], process.returncode), ("7\n", 0))
 
+    def test_a_token_is_for_this_node(self):
+        done = self.run_beside("sh", "-c", 'curl -sf -u "x:$("$0" token monitor m)" "$FLOTILLA_URL/status"', harness.CLI)
+        self.assertEqual(done.returncode, 0, done.stderr)
+
     @suite.alone
     def test_the_node_is_ready_within_a_second(self):
         with harness.Timed() as t:
