@@ -135,6 +135,17 @@ bool voters_without_room(const struct node *n)
     return there > voters / 2 && there - full <= voters / 2;
 }
 
+bool voters_are_in_reach(const struct node *n)
+{
+    const struct raft_configuration *c = &n->raft.configuration;
+    unsigned there = 0;
+
+    for (unsigned i = 0; i < c->n; i++) {
+        there += c->servers[i].role == RAFT_VOTER && voters_connected(n, (uint32_t)c->servers[i].id);
+    }
+    return there >= voters_majority(n);
+}
+
 bool voters_lack_disk(const struct node *n)
 {
     for (const struct peer *p = n->peers->list; p < n->peers->list + n->peers->n; p++) {

@@ -41,6 +41,9 @@ bool voters_without_room(const struct node *n);
     "no majority, because too many nodes accept no more log entries: free some space there, or " \
     "end the clients that are stuck"
 
+/* Is this node connected to a majority, itself included? */
+bool voters_are_in_reach(const struct node *n);
+
 /* Does another voter take no entries because its disk is full? */
 bool voters_lack_disk(const struct node *n);
 

@@ -16,7 +16,8 @@
 #define EXCUSED_MS 250    /* after the upkeep, to get the lock from the leader */
 #define SHORT_TIMEOUT_MS 400 /* two long round trips */
 #define UNPROBED_MS 100 /* the leader says who has the lock only after a while */
-#define GUESS_MS 500    /* a guess waits longer only for other writers */
+#define GUESS_MS 500    /* a guess waits longer only for other writers, or for a leader */
+#define GUESS_ELECTION_MS 1500 /* outlasts an election with the default timeout */
 #define DISK_IS_FULL "this node's disk is full: free some space"
 
 /* Not if the client goes on by itself: with a new snapshot, through another node, after the upkeep,
@@ -195,14 +196,23 @@ static bool is_excused(const struct turn *t, struct lease *l)
            (l->queue == t && (lease_now(l) < t->excused_until || is_behind_upkeep(t) || is_behind_network(t, l)));
 }
 
-/* A reader is not kept waiting by other readers, nor without a majority or a replica in good order. */
+/* A reader is not kept waiting by other readers, nor without a majority or a replica in good order. But a guess that
+ * gave up during an election would have its write refused afterwards. */
 static bool is_hopeless_guess(const struct turn *t, const struct lease *l)
 {
+    uint64_t waited_ms = lease_now(l) - t->since;
     wire_str text;
 
-    return t->guesses && lease_now(l) - t->since >= GUESS_MS &&
-           (l->wasted_ms - t->wasted_ms >= GUESS_MS ||
-            (l->state < LEASE_HELD && strcmp(why_busy(t, l, text), WIRE_LOCK_IS_HELD) != 0));
+    if (!t->guesses || waited_ms < GUESS_MS) {
+        return false;
+    }
+    if (l->wasted_ms - t->wasted_ms >= GUESS_MS) {
+        return true;
+    }
+    if (waited_ms < GUESS_ELECTION_MS && l->db->state == DB_IS_GOOD && voters_are_in_reach(t->node)) {
+        return false;
+    }
+    return l->state < LEASE_HELD && strcmp(why_busy(t, l, text), WIRE_LOCK_IS_HELD) != 0;
 }
 
 /* min-free gives no warning if it is 0, or if the limit is a quota. */

@@ -216,6 +216,24 @@ class TestWrongGuess(ReserveTest):
             self.revive()
 
 
+class TestElection(ReserveTest):
+    env = {"FLOTILLA_ELECTION": "500"}
+
+    @suite.alone
+    def test_a_transaction_that_always_writes_waits_for_an_election(self):
+        leader = self.cluster.leader()
+        clients = [self.taught(node.id, timeout=30) for node in self.cluster.followers() * 2]
+        for client in clients:
+            run(client, INCREMENT)
+        leader.kill(signal.SIGSTOP)
+        try:
+            for client in clients:
+                client.send("transactions", "main", INCREMENT, 1, 0)
+            self.assertEqual([client.receive(60) for client in clients], [0] * 4)
+        finally:
+            leader.kill(signal.SIGCONT)
+
+
 class TestAlways(ReserveTest):
     by_hand = True
 
