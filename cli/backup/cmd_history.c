@@ -379,19 +379,24 @@ static void show_transactions(json_t *answer)
     table_close(&t);
 }
 
-/* Nodes that refuse for the same reason are named once. */
+/* Nodes that refuse for the same reason are named once. A user of the group needs no token here, and has none for the others. */
 static json_t *collect_answers(const struct targets *t, const struct fetch *f)
 {
     json_t *answers = must(json_array());
     const char *said = "";
+    bool has_answer = false;
 
     for (unsigned i = 0; i < t->n; i++) {
+        has_answer |= f[i].code == 200;
+    }
+    for (unsigned i = 0; i < t->n; i++) {
+        bool lacks_token = strcmp(json_text(f[i].json, "error.code", ""), "token_needed") == 0;
         const char *why = f[i].code == 0 ? f[i].error
                                          : json_text(f[i].json, "error.message", "no reason given");
 
         if (f[i].code == 200 && f[i].json != NULL) {
             json_array_append(answers, f[i].json);
-        } else if (strcmp(why, said) != 0) {
+        } else if (strcmp(why, said) != 0 && !(has_answer && lacks_token)) {
             complain("%s: %s", t->http[i], why);
             said = why;
         }

@@ -75,9 +75,20 @@ static bool has_answered(const struct fetch *f)
 }
 
 /* What the report lacks: the members that have not answered, and the time before a node's start. */
-static void add_gaps(json_t *gaps, const struct fetch *f, unsigned n)
+static bool has_refused(const struct targets *t, const struct fetch *f, long long id)
+{
+    for (unsigned i = 0; i < t->n; i++) {
+        if (t->id[i] == id && (f[i].code == 401 || f[i].code == 403)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void add_gaps(json_t *gaps, const struct targets *t, const struct fetch *f)
 {
     json_t *named = must(json_object()), *member;
+    unsigned n = t->n;
     size_t k;
 
     for (unsigned i = 0; i < n; i++) {
@@ -89,8 +100,9 @@ static void add_gaps(json_t *gaps, const struct fetch *f, unsigned n)
 
             if (uptime_s < HOUR_S && json_object_get(named, key) == nullptr) {
                 json_object_set(named, key, json_true());
-                json_array_append_new(gaps, json_pack("{s:I, s:o}", "node_id", id, "uptime_s",
-                                                      uptime_s < 0 ? json_null() : json_integer(uptime_s)));
+                json_array_append_new(gaps, json_pack("{s:I, s:o, s:o*}", "node_id", id, "uptime_s",
+                                                      uptime_s < 0 ? json_null() : json_integer(uptime_s), "refused",
+                                                      has_refused(t, f, id) ? json_true() : nullptr));
             }
             free(key);
         }
@@ -99,8 +111,9 @@ static void add_gaps(json_t *gaps, const struct fetch *f, unsigned n)
 }
 
 /* nullptr: no node has answered. Two addresses may lead to one node. */
-static json_t *report_of(const struct fetch *f, unsigned n)
+static json_t *report_of(const struct targets *t, const struct fetch *f)
 {
+    unsigned n = t->n;
     char time[MOMENT_TIME_BYTES];
     json_t *report = nullptr;
 
@@ -111,7 +124,7 @@ static json_t *report_of(const struct fetch *f, unsigned n)
         if (report == nullptr) {
             report = must(json_pack("{s:s, s:[], s:[], s:[], s:[]}", "time", moment_exact_time(wall_us(), time), "now",
                                     "longest", "commits", "incomplete"));
-            add_gaps(json_at(report, "incomplete"), f, n);
+            add_gaps(json_at(report, "incomplete"), t, f);
         }
         merge(report, f[i].json, "now", SIZE_MAX);
         merge(report, f[i].json, "longest", LONGEST_ROWS);
@@ -208,7 +221,9 @@ static void show_report(FILE *f, json_t *report, size_t most)
     size_t i;
 
     json_array_foreach (json_at(report, "incomplete"), i, gap) {
-        if (json_is_null(json_at(gap, "uptime_s"))) {
+        if (json_is_true(json_at(gap, "refused"))) {
+            fprintf(f, "Node %lld does not show you its clients: use sudo, or a token.\n", json_number(gap, "node_id", 0));
+        } else if (json_is_null(json_at(gap, "uptime_s"))) {
             fprintf(f, "Node %lld has not answered, so its clients may be missing.\n", json_number(gap, "node_id", 0));
         }
     }
@@ -272,7 +287,7 @@ static int one_round(const struct screen *s, const struct targets *t, const char
         fetch_init(&f[i], t->http[i], path);
     }
     if (fetch_all_unless(f, t->n, ASK_MS, s->input)) {
-        report = report_of(f, t->n);
+        report = report_of(t, f);
         if (report != nullptr || (s->is_on && !is_first)) {
             show(s, report, as_json);
         } else {

@@ -606,6 +606,7 @@ const char *http_database_of(const struct http_request *req)
 enum access http_judge(struct http_request *req, const struct caller *caller, const char *path)
 {
     const struct route *r = req->route;
+    enum access verdict;
 
     if (r == NULL) {
         /* The choice between 404 and 405 shows whether a database exists. */
@@ -619,7 +620,9 @@ enum access http_judge(struct http_request *req, const struct caller *caller, co
     if (r->role == ROLE_ADMIN && (r->serve == http_config || r->serve == http_rotation || r->serve == http_token)) {
         return http_owner_access(req, caller);
     }
-    return http_access(req, caller, r->role, subject_of(req));
+    verdict = http_access(req, caller, r->role, subject_of(req));
+    /* The group's rights depend on the database, and /top leaves out those that it may not read. */
+    return verdict == ACCESS_GROUP && r->serve == http_top && subject_of(req) == NULL ? ACCESS_OK : verdict;
 }
 
 static enum MHD_Result answer_from_status(const struct route *r, const char *rest,

@@ -611,6 +611,19 @@ class TestUsers(SecureTest):
         wait_for("it to be forgotten", lambda: self.cluster.cli("program", "forget", "members", "--dir",
                                                                 self.cluster.leader().dir).returncode == 0)
 
+    def test_the_group_sees_the_writers_and_history_of_what_it_may_read(self):
+        node, cli = self.cluster[1], public_directory() / "flotilla"
+        for name in self.MODES:
+            with node.client(name, timeout=20) as c:
+                c.sql("UPDATE t SET x = x || ''")
+                c.sql("PRAGMA user_version = 1")
+        top = self.run_as("member", cli, "top", "--dir", node.dir, text=True)
+        self.assertEqual(top.returncode, 0, top.stderr)
+        self.assertEqual([name for name in self.MODES if name in top.stdout], ["shown", "open"])
+        history = self.run_as("member", cli, "history", "open", "--dir", node.dir, text=True)
+        self.assertEqual((history.returncode, "token" in history.stderr), (0, False))
+        self.assertNotIn("other", self.allowed("GET", "/top"))
+
     def test_a_key_that_outlives_its_databases_files_is_not_set_aside(self):
         node = self.cluster[2]
         self.assertEqual(self.cluster.cli("create", "empty", "--dir", node.dir).returncode, 0)
