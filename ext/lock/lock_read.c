@@ -431,6 +431,7 @@ int lock_read(struct replicated *r, int offset, int flags)
     } else if (rc != SQLITE_BUSY && begins) {
         r->ahead_rc = SQLITE_OK;
         r->skip_confirm = false;
+        r->reservation.kind = 0; /* a refused read does not show whether it would have written */
         lock_reserve_end(r);
     }
     return rc;

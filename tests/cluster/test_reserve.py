@@ -10,6 +10,7 @@ import harness
 import suite
 from harness import BUSY, BUSY_SNAPSHOT, wait_for
 
+LOCKED = 6
 READ, WRITE = "SELECT n FROM t WHERE n > -1", "UPDATE t SET n = n + 1"
 INCREMENT, LOOK = ["BEGIN", READ, WRITE, "COMMIT"], ["BEGIN", READ, "COMMIT"]
 
@@ -232,6 +233,24 @@ class TestElection(ReserveTest):
             self.assertEqual([client.receive(60) for client in clients], [0] * 4)
         finally:
             leader.kill(signal.SIGCONT)
+
+    def test_refused_reads_do_not_teach_that_a_kind_only_reads(self):
+        client = self.taught(1, timeout=0.2)
+        run(client, INCREMENT)
+        for n in 2, 3:
+            self.cluster[n].kill()
+        time.sleep(1.5)  # the read lease ends
+        for _ in range(8):
+            client.sql("BEGIN")
+            self.assert_sql_fails([LOCKED], lambda: client.sql(READ))
+            client.sql("ROLLBACK")
+        self.revive()
+        client, holder = self.client(1, timeout=30), self.holder(2)
+        client.sql("BEGIN")
+        client.send("sql", "main", READ, ())
+        self.assertTrue(client.waiting(1))
+        holder.sql("COMMIT")
+        self.assertEqual(client.receive(), [(22,)])
 
 
 class TestAlways(ReserveTest):
