@@ -101,16 +101,6 @@ static bool make_folder(const char *path, const struct stat *top)
 
 /* ---- The archive's own folder -------------------------------------------------------------- */
 
-/* Root finds the folder writable, so say what is different for the daemon. */
-static int fail_to_write(struct store *s, const char *path, int error)
-{
-    const char *hint = error == EROFS    ? ": check the mount, or give the service ReadWritePaths= for it"
-                       : error == EACCES ? ": let the daemon's user write there"
-                                         : "";
-
-    return fail_with(s->why, error == EEXIST ? FLO_EXISTS : flo_file_error(error), "%s: %s%s", path, strerror(error), hint);
-}
-
 static int stat_folder(struct store *s, const char *path, struct stat *st)
 {
     if (stat(path, st) != 0) {
@@ -207,7 +197,7 @@ static int prepare(struct store *s, bool may_make)
         st.st_mode = S_IRWXU; /* the parent was not set up for sharing */
     }
     if (!make_folder(s->url.path, &st) && errno != EEXIST) {
-        return fail_to_write(s, s->url.path, errno);
+        return fail_to_write(s->why, s->url.path, errno);
     }
     (void)sync_path(parent); /* it need not be readable */
     return stat_folder(s, s->url.path, &st);
@@ -408,7 +398,7 @@ static int write_file(struct store *s, const struct store_key *key, struct new_f
     if (error == 0) {
         return FLO_OK;
     }
-    return fail_to_write(s, describe(s, key, path), error);
+    return fail_to_write(s->why, describe(s, key, path), error);
 }
 
 static int put(struct store *s, const struct store_key *key, int from, int64_t time_us)

@@ -150,3 +150,12 @@ int fail_at(char *why, const char *path)
 
     return fail_with(why, flo_file_error(err), "%s: %s", path, strerror(err));
 }
+
+int fail_to_write(char *why, const char *path, int error)
+{
+    const char *hint = error == EROFS    ? ": check the mount, or give the service ReadWritePaths= for it"
+                       : error == EACCES ? ": let the daemon's user write there"
+                                         : "";
+
+    return fail_with(why, error == EEXIST ? FLO_EXISTS : flo_file_error(error), "%s: %s%s", path, strerror(error), hint);
+}

@@ -23,7 +23,7 @@ static int probe_unused_folder(struct store *s)
     if (access(path, F_OK) != 0 && errno == ENOENT) {
         path = dirname(path);
     }
-    return eaccess(path, W_OK | X_OK) == 0 ? FLO_OK : fail_at(s->why, path);
+    return eaccess(path, W_OK | X_OK) == 0 ? FLO_OK : fail_to_write(s->why, path, errno);
 }
 
 static int write_file(struct store *s, const struct store_key *key, bool replaces)
