@@ -14,7 +14,7 @@ referencedir = $(docdir)/reference
 dist_reference_DATA = \
     doc/reference/attack.md doc/reference/backup.md doc/reference/changes.md doc/reference/copies.md \
     doc/reference/databases.md doc/reference/files.md doc/reference/glossary.md doc/reference/http-sql.md \
-    doc/reference/key-value.md doc/reference/operations.md doc/reference/performance.md \
+    doc/reference/capacity.md doc/reference/key-value.md doc/reference/operations.md doc/reference/performance.md \
     doc/reference/programs.md doc/reference/prompt.md doc/reference/security.md doc/reference/sql.md \
     doc/reference/sqlite.md
 internalsdir = $(docdir)/internals
