@@ -7,6 +7,7 @@ import functools
 import http.server
 import io
 import json
+import os
 import pathlib
 import re
 import shutil
@@ -186,7 +187,9 @@ class TestInstall(unittest.TestCase):
                                   "packaging/npm/index.js", "packaging/npm/index.d.ts", "packaging/npm/install.js",
                                   "packaging/npm/plain.js"})
         self.install(tarball())
-        self.assertLess(tarball().stat().st_size, 300_000)
+        linked = subprocess.run(["make", "-s", "--eval", "sources: ; @echo $(ext_flotilla_so_SOURCES)", "sources"],
+                                cwd=harness.BUILD, env={"PATH": os.environ["PATH"]}, text=True, capture_output=True, check=True)
+        self.assertEqual({f for f in files if f.endswith(".c")} - set(linked.stdout.split()), set())
 
     @unittest.skipUnless(shutil.which("git") and shutil.which("dpkg-query"), "needs git and dpkg")
     def test_from_a_git_url_with_the_extension_of_the_debian_package(self):
