@@ -54,6 +54,9 @@ version.h: FORCE
 	grep -qsxF "$$line" $@ || echo "$$line" >$@
 cli/flotilla-main.$(OBJEXT) daemon/base/settings/settings.$(OBJEXT) \
     daemon/base/worker_program.$(OBJEXT) workers/main.$(OBJEXT): version.h
+# These get the version by a flag, whose change make does not notice.
+daemon/clients/node_status.$(OBJEXT) daemon/members/presence.$(OBJEXT) ext/functions.$(OBJEXT) \
+    ext/flotilla_so-functions.$(OBJEXT): $(srcdir)/package.json
 .PHONY: FORCE
 
 CLEANFILES = $(EXTRA_PROGRAMS) $(BUILT_SOURCES)
