@@ -146,16 +146,6 @@ bool voters_are_in_reach(const struct node *n)
     return there >= voters_majority(n);
 }
 
-bool voters_lack_disk(const struct node *n)
-{
-    for (const struct peer *p = n->peers->list; p < n->peers->list + n->peers->n; p++) {
-        if (voters_role(n, p->id) == RAFT_VOTER && p->no_room && p->troubles.disk_is_low) {
-            return true;
-        }
-    }
-    return false;
-}
-
 bool voters_can_elect(const struct node *n)
 {
     const struct raft_configuration *c = &n->raft.configuration;

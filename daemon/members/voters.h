@@ -44,9 +44,6 @@ bool voters_without_room(const struct node *n);
 /* Is this node connected to a majority, itself included? */
 bool voters_are_in_reach(const struct node *n);
 
-/* Does another voter take no entries because its disk is full? */
-bool voters_lack_disk(const struct node *n);
-
 /* The format in which entries are written: the newest that all of raft's configuration reads, as
  * far as this node has heard, now or before. What is in the log was read by all. */
 uint32_t voters_format(const struct node *n);

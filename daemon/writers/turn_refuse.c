@@ -146,9 +146,6 @@ static const char *why_busy(const struct turn *t, const struct lease *l, wire_st
     if (!t->node->view.ready) {
         return standing_why_no_leader(t->node, text, NO_LEADER);
     }
-    if (l->state < LEASE_HELD && voters_without_room(t->node)) {
-        return VOTERS_WITHOUT_ROOM;
-    }
     if (t->node->view.id == t->node->settings.id && l->db->lockq.holder == 0 &&
         t->since > mandate_until(t->node->leader)) {
         return MANDATE_MISSING;
@@ -226,8 +223,7 @@ void turn_refuse_as_busy(struct turn *t, struct db *db, uint64_t txid)
     struct lease *l = db->lease;
     wire_str text;
 
-    /* Without room, a new leader cannot store its first entry. */
-    if ((!t->node->view.ready || t->node->view.id == t->node->settings.id) && voters_without_room(t->node)) {
+    if (!t->node->view.ready && voters_without_room(t->node)) { /* a new leader cannot store its first entry */
         refuse(t, db, FLO_FULL, 0, VOTERS_WITHOUT_ROOM);
     } else if (awaits_room(db) && !t->guesses) {
         refuse(t, db, FLO_FULL, 0, DISK_IS_FULL);

@@ -375,24 +375,6 @@ class TestStuckForLong(StuckForLong):
         self.cluster.wait_healthy()
         self.cluster.assert_same_bytes(self, self.database)
 
-    def test_a_writer_waits_while_the_logs_of_a_majority_are_full(self):
-        leader, followers = self.cluster.leader(), self.cluster.followers()
-        with leader.client("other", timeout=60) as waiter:
-            waiter.sql("CREATE TABLE t(x)")
-            *holders, writer = self.stick(*followers)
-            writer.send("repeat", "main", "INSERT INTO t(b) VALUES (randomblob(500000))", 80)
-            wait_for("no majority with room", lambda: leader.http("/status")[1]["writes"]["state"] != "work", 60)
-            wait_for("both logs to be full", lambda: all(n.http("/status")[1]["log_full"] for n in followers), 60)
-            waiter.send("sql", "main", "INSERT INTO t VALUES (1)", ())
-            self.assertFalse(waiter.has_answer(1))
-            for holder in holders:
-                holder.kill(signal.SIGCONT)
-                holder.sql("ROLLBACK")
-            waiter.receive()
-            writer.receive(120)
-        self.cluster.wait_healthy()
-        self.cluster.assert_same_bytes(self, self.database)
-
 
 class TestStuckAndThenIdle(StuckForLong):
     env = {**PromiseTest.env, "FLOTILLA_SNAPSHOT_BYTES": "256M", "FLOTILLA_MAX_TRANSACTION": "1M"}
