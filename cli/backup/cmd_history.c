@@ -379,7 +379,8 @@ static void show_transactions(json_t *answer)
     table_close(&t);
 }
 
-/* Nodes that refuse for the same reason are named once. A user of the group needs no token here, and has none for the others. */
+/* Nodes that refuse for the same reason are named once.
+ * A user of the group has no token for the other nodes, so their refusals are left out if one node has answered. */
 static json_t *collect_answers(const struct targets *t, const struct fetch *f)
 {
     json_t *answers = must(json_array());

@@ -74,7 +74,6 @@ static bool has_answered(const struct fetch *f)
     return f->code == 200 && json_is_array(json_at(f->json, "now"));
 }
 
-/* What the report lacks: the members that have not answered, and the time before a node's start. */
 static bool has_refused(const struct targets *t, const struct fetch *f, long long id)
 {
     for (unsigned i = 0; i < t->n; i++) {
@@ -85,6 +84,7 @@ static bool has_refused(const struct targets *t, const struct fetch *f, long lon
     return false;
 }
 
+/* What the report lacks: the members that have not answered, and the time before a node's start. */
 static void add_gaps(json_t *gaps, const struct targets *t, const struct fetch *f)
 {
     json_t *named = must(json_object()), *member;

@@ -49,7 +49,7 @@
 #include "lib/wire/secure.h"
 
 #define GUEST_CONNECT_MS 200 /* for a node to accept and greet */
-#define GUEST_DIAL_MS 500    /* to accept, once the search has taken twice as long */
+#define GUEST_DIAL_MS 500    /* the longest wait for a TCP connection, late in a search */
 #define GUEST_GLANCE_MS 100  /* the same, while another answer is awaited */
 #define GUEST_GRACE_MS 250   /* for an answer that needs no waiting */
 #define GUEST_SILENCE_MS 2500 /* without a byte while an answer is due: the link is lost */

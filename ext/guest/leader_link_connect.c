@@ -313,7 +313,8 @@ static int64_t share_of(int64_t deadline, const struct addrinfo *a)
     return now + (deadline - now) / n;
 }
 
-/* A distant machine looks dead at first. The wait grows only slowly, so that a dead one does not delay an election's winner. */
+/* A distant machine needs longer to accept, so the wait grows with the search. It starts short, because waiting for
+ * a dead machine delays finding the new leader. */
 static int64_t dial_deadline(const struct leader_link *g, int64_t deadline)
 {
     int64_t now = uptime_ms();

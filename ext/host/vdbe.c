@@ -1,5 +1,5 @@
 /* What SQLite keeps private in a prepared statement, which it calls a Vdbe: its program, its result, and its
- * read-only flag. doc/reference/sqlite.md says why each is needed.
+ * read-only flag. sqlite_private.c says why each is needed.
  *
  * EXPLAIN lists the program too, but would compile every write twice, in sight of the application's authorizer.
  * Nor does it tell SQLite's lower() from an application's.

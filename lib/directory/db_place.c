@@ -80,7 +80,8 @@ void db_key_mark(int fd)
 
 enum maker { BY_NOBODY, BY_NODE, BY_USER };
 
-/* A power loss can leave zeros in a file that the node has just made. The node's key says nothing about the other files. */
+/* A power loss can leave zeros in a file that the node has just made.
+ * A marked key counts as nobody's, because the -pos or -fence beside it may still be a user's. */
 static enum maker maker_of(const char *path, const char *suffix)
 {
     static const char zeros[6];

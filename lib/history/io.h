@@ -46,7 +46,7 @@ int add_reason(char *why, int rc, const char *format, ...) __attribute__((format
 /* The same for a call on that path that has set errno. Returns FLO_FULL or FLO_IO. */
 int fail_at(char *why, const char *path);
 
-/* The same for the daemon's writes outside its directory, where root may find nothing wrong. Also FLO_EXISTS. */
+/* Like fail_at, for the daemon's writes to an archive: it adds what to change, and may return FLO_EXISTS. */
 int fail_to_write(char *why, const char *path, int error);
 
 #endif

@@ -212,7 +212,7 @@ int replica_remake(struct replica *r, uint32_t page_size)
     bool is_ours = replica_has_file(r->impl, REPLICA_DB);
     int rc;
 
-    /* It could be neither emptied nor deleted, and each attempt would keep another copy. */
+    /* An immutable file can be neither emptied nor deleted, so each attempt would keep another copy. */
     if (access(r->impl->path, W_OK) != 0 && errno == EPERM) {
         return replica_error(r, FLO_IO, "%s: is immutable: run chattr -i on it", r->impl->path);
     }
